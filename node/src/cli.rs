@@ -15,11 +15,11 @@ mod tips;
 pub(crate) use help::hide_unused_options;
 pub(crate) use parse::parse;
 
-/// Replicates project configs between regions and serves them to SDKs
+/// Replicates feature flags and configs between regions and serves them to SDKs
 ///
-/// Regional nodes agree on versioned configs (feature gates, experiments,
-/// dynamic configs) through Raft, keep them in memory and serve them over gRPC
-/// and HTTP. Clients keep reading when a region fails.
+/// Nodes in several regions agree on each version of your flags through Raft,
+/// and serve it over gRPC and HTTP. Applications keep getting their flags
+/// when a region fails.
 ///
 /// Try it:            meridian dev
 /// Create a cluster:  meridian init --help
@@ -52,9 +52,9 @@ pub(crate) struct Cli {
 pub(crate) enum Command {
     /// Create the files of a new cluster: configurations, certificates and the first operator token
     ///
-    /// Writes one directory per founder: copy it to its machine and start the node. The tokens are printed
-    /// once, and the configurations hold only their hashes. Likely mistakes are reported as warnings.
-    /// With --add, writes the directory of one more node or edge.
+    /// Writes one directory for each initial member: copy it to its machine and start the node. The tokens are printed
+    /// once, and the configurations hold only their hashes. Likely mistakes are reported as warnings. With --add,
+    /// writes the directory of one more node or edge.
     #[command(after_help = "Examples:\n  \
         meridian init ./cluster --cluster-id prod --node 1=us-east/a@10.0.0.1 \\\n    \
         --node 2=eu-west/a@10.1.0.1 --node 3=ap-south/a@10.2.0.1\n  \
@@ -65,9 +65,9 @@ pub(crate) enum Command {
 
     /// Run a node
     ///
-    /// On SIGTERM or SIGINT the node hands over leadership, finishes its requests and exits with 0. A second
-    /// signal ends it at once. On SIGUSR1 a learner first leaves the cluster permanently, for example when an
-    /// autoscaling group shrinks. Logs go to stderr.
+    /// On SIGTERM or SIGINT the node hands over leadership, finishes its requests and exits with 0. A second signal
+    /// ends it immediately. On SIGUSR1 a learner first leaves the cluster permanently, for example when an autoscaling
+    /// group shrinks. Logs go to stderr.
     #[command(after_help = "Example:\n  \
         meridian serve --config /etc/meridian/node.toml")]
     Serve(Serve),
@@ -90,9 +90,9 @@ pub(crate) enum Command {
 
     /// Run beside an application, and give any SDK failover and a cache on disk
     ///
-    /// The agent follows the environment of one SDK key, and serves it on loopback in every protocol of a node.
-    /// Local clients send the same key. The agent leaves a lost or stale node, never serves a lower version,
-    /// and starts from its cache while no node answers. Its clients count for the guards of rollouts.
+    /// The agent follows the environment of one SDK key, and serves it on loopback with the same protocols as a node.
+    /// Applications use the same key. The agent fails over when its node is down or stale, never goes back to an older
+    /// version, and starts from its cache if no node is reachable. Rollout guards watch its clients like any others.
     #[command(after_help = "Examples:\n  \
         export MERIDIAN_ENDPOINTS=https://10.0.0.1:7400,https://10.1.0.1:7400\n  \
         export MERIDIAN_SDK_KEY=$(meridian key create shop/live)\n  \

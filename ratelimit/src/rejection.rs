@@ -71,12 +71,12 @@ impl Limit {
             Self::Project => "too many requests for this project",
             Self::Key => "too many requests with this sdk key",
             Self::Deliveries => "too many documents are under way from this node",
-            Self::Streams => "too many config streams are open on this node: another one may have room",
+            Self::Streams => "too many config streams are open on this node: try another node",
             Self::KeyStreams => {
                 "too many config streams are open with this sdk key: use fewer, or a key per service"
             }
             Self::Connections => {
-                "too many connections are open on this node, or from this address: another node may have room"
+                "too many connections are open on this node, or from this address: try another node"
             }
             Self::Pressure => "this node falls behind: another one may have time",
         }

@@ -34,14 +34,17 @@ impl NoRoom {
 impl fmt::Display for NoRoom {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = Vec::from_iter(self.nodes.iter().map(u64::to_string)).join(", ");
-        write!(f, "the disk of node {nodes} has room only for emergencies, such as stops and rollbacks. ")?;
+        write!(
+            f,
+            "the disk of node {nodes} has space only for emergency changes, such as kill switches and rollbacks. "
+        )?;
         if !self.histories.is_empty() {
             let histories = Vec::from_iter(self.histories.iter().map(HistorySize::to_string)).join(", ");
             write!(f, "The largest histories are {histories}. ")?;
         }
         f.write_str(
-            "An admin shortens a history for good with `meridian env set PROJECT/ENV --keep-releases 10`, drops a deleted \
-             environment with `meridian env purge PROJECT/ENV`, or frees space on the disk",
+            "An admin shortens a history permanently with `meridian env set PROJECT/ENV --keep-releases 10`, \
+             drops a deleted environment with `meridian env purge PROJECT/ENV`, or frees space on the disk",
         )
     }
 }

@@ -109,7 +109,7 @@ pub enum Error {
         message: String,
     },
     /// A response lacks a required field, so the node speaks another version of the protocol.
-    #[error("a node's answer lacks its {missing}: it speaks another version of the protocol")]
+    #[error("a node's answer is missing its {missing}: it speaks another version of the protocol")]
     Malformed {
         /// The missing field.
         missing: &'static str,

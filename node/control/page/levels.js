@@ -7,7 +7,7 @@ const NAMES = {
   reads: "Reads answered",
   latency: "Reads in time",
   freshness: "Fresh",
-  propagation: "Releases on time",
+  propagation: "Versions on time",
   reachability: "Reachable",
   changes: "Changes possible",
 };

@@ -37,7 +37,7 @@ export function summary(rollout) {
   if (state === "done") return { text: "done", note: dry_run };
   if (!isRunning(rollout)) return { text: `${version} ${state} in ${place}`, note: cause, tone: "bad" };
   if (stands_still)
-    return { text: `stands still in ${place}`, why: "Without a leader no stage ends, and no guard can take it back.", tone: "bad" };
+    return { text: `stands still in ${place}`, why: "Without a leader no stage ends, and no guard can roll it back.", tone: "bad" };
   if (state === "paused") return { text: `paused in ${place}`, why: `Paused by ${cause}`, tone: "odd" };
   // The stage's result has the reason without the commands for which a page has buttons.
   if (hold) return { text: `held in ${place}`, why: sentence(stages[stage - 1].result.replace(/^held: /, "")), tone: "odd" };

@@ -19,7 +19,7 @@ const ACTIONS = {
     effect: ({ stage, stages }) =>
       stages[stage] ? `It goes to ${regions(stages[stage])} now, whatever the guards see.` : "The rollout ends now, and the guards stop watching.",
   },
-  abort: { label: "Abort", effect: ({ from_version }) => `All regions get the document of version ${from_version} at once, as a new version.` },
+  abort: { label: "Abort", effect: ({ from_version }) => `All regions get the document of version ${from_version} immediately, as a new version.` },
 };
 
 /**
@@ -74,7 +74,7 @@ async function abortNotice(rollout) {
 
 /** Stays until the operator dismisses it, because the rollout's card is gone by then. */
 function showAborted({ project, environment }, warnings) {
-  const texts = warnings?.map(({ message }) => sentence(message)) ?? ["This node lags, so it cannot tell whether that has lifted a stop."];
+  const texts = warnings?.map(({ message }) => sentence(message)) ?? ["This node lags, so it cannot determine whether that has ended a kill switch."];
   if (texts.length === 0) return;
   const title = make("b", {}, `The rollout of ${project}/${environment} is aborted.`);
   const lines = make("ul", {}, ...texts.map((text) => make("li", {}, ...withCode(text))));

@@ -49,7 +49,7 @@ export function leadership({ nodes }) {
   const { isLost, silent } = voters(nodes);
   if (isLost) return { text: `This node does not reach ${regionsOf(silent)}: it serves reads, and a change needs a majority` };
   const leader = nodes.find((node) => node.is_leader);
-  return { leader, text: leader ? `${leader.region} leads` : "No leader: reads go on, nothing can be published" };
+  return { leader, text: leader ? `${leader.region} leads` : "No leader: reads continue, nothing can be published" };
 }
 
 /**

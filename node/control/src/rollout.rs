@@ -83,8 +83,8 @@ pub(crate) fn pauses(directory: &Directory) -> impl Iterator<Item = (Environment
             rollout.operator, rollout.version, rollout.reason
         );
         let advice = format!(
-            "go on with `meridian rollout resume {at} --reason TEXT`, or take it back with \
-             `meridian rollout abort {at} --reason TEXT`"
+            "continue with `meridian rollout resume {at} --reason TEXT`, or roll it back with `meridian rollout \
+             abort {at} --reason TEXT`"
         );
         (at.clone(), Subject::Pauses.warning(seen, advice))
     })

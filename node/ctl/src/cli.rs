@@ -59,7 +59,7 @@ pub enum Command {
     #[command(subcommand)]
     Expired(expired::ExpiredCommand),
 
-    /// Show the operator and role of the current token
+    /// Show the name and role of the current token
     #[command(name = "whoami", after_help = examples!("meridian whoami"))]
     WhoAmI,
 
@@ -98,7 +98,7 @@ pub enum Command {
     ))]
     Watch(get::Watch),
 
-    /// Keep a file at the version that its region serves
+    /// Keep a local file up to date with an environment's document
     ///
     /// Writes each version beside the file, checks it, replaces the file in one step and reloads. The old file
     /// stays as FILE.previous. A failed check or reload is reported as a rejection, which can revert a rollout.
@@ -134,26 +134,26 @@ pub enum Command {
 
     /// Publish the document of an old version again, as a new version
     ///
-    /// All regions get it at once. Without --to it aborts a running rollout.
+    /// All regions get it immediately. Without --to, the command aborts a running rollout.
     #[command(after_help = examples!(
         "meridian rollback shop/production",
         "meridian rollback shop/production --to 41 --message 'checkout broke'"
     ))]
     Rollback(publish::Rollback),
 
-    /// Take versions to the regions stage by stage: policies, status, pause, abort
+    /// Roll versions out region by region: set policies, and watch, pause or abort a rollout
     ///
     /// `meridian help rollouts` shows how to set up a first policy.
     #[command(subcommand)]
     Rollout(rollout::RolloutCommand),
 
-    /// Find, stop, switch and edit single flags, gates and other objects
+    /// List, create, edit, ramp and stop individual flags and segments
     #[command(subcommand, name = "flag", visible_alias = "object")]
     Object(objects::ObjectCommand),
 
-    /// List and remove pins, which keep a kill switch, a rollback or a change by hand in place
+    /// Manage overwrite protection, which keeps a publish from undoing a kill switch, a rollback or a manual change
     ///
-    /// `meridian help pins` says what a pin stops, and when it ends.
+    /// `meridian help pins` explains what a pin protects, and when it ends.
     #[command(subcommand)]
     Pin(pins::PinCommand),
 
@@ -183,13 +183,13 @@ pub enum Command {
     #[command(after_help = examples!("meridian apply --plan plan.json", "meridian apply configs --message 'checkout on'"))]
     Apply(gitops::Apply),
 
-    /// Show releases that bypassed a directory of configs, and their authors
+    /// Show the versions that bypassed a directory of configs, and their authors
     ///
     /// Run it on the directory as it was last applied. Exits with 0 without drift, and with 2 with drift.
     #[command(after_help = examples!("meridian drift configs"))]
     Drift(gitops::Configs),
 
-    /// Keep an environment at the flags of Statsig, Unleash or flagd
+    /// Keep an environment in sync with the flags of Statsig, Unleash or flagd
     ///
     /// `meridian help mirrors` says what happens when both sides change a flag, or when the source fails.
     #[command(subcommand)]
@@ -217,8 +217,8 @@ pub enum Command {
 
     /// Show service levels against their objectives
     ///
-    /// Lists for each region the share of good events in 30 days, the remaining error budget and the burn
-    /// rates. The JSON output includes the busiest projects.
+    /// Lists for each region the percentage of good events in 30 days, the remaining error budget and the burn rates.
+    /// The JSON output includes the busiest projects.
     #[command(after_help = examples!("meridian slo", "meridian slo --projects", "meridian slo rules > meridian.rules.yml"))]
     Slo(slo::Slo),
 

@@ -297,7 +297,7 @@ impl fmt::Display for Trial {
                 Applies::Yes => "yes",
                 Applies::No => "no",
                 Applies::OutsideShare if missing_id.is_some() => "needs an id",
-                Applies::OutsideShare => "outside of the share",
+                Applies::OutsideShare => "outside of the percentage",
                 Applies::NotReached => "not reached",
                 Applies::CannotTell => "cannot tell",
             };

@@ -48,7 +48,8 @@ pub fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
 /// `ids` are the removed objects that SDKs have asked for.
 pub fn in_use(ids: &[String]) -> Option<Finding> {
     (!ids.is_empty()).then(|| {
-        let text = format!("SDKs asked in the last day for {}, which the document lacks", examples(ids));
+        let text =
+            format!("SDKs asked in the last day for {}, which the document does not have", examples(ids));
         Finding::warning(rule::CHANGE_IN_USE, text)
     })
 }
@@ -129,7 +130,7 @@ fn references(old: &Index, new: &Index) -> Option<Finding> {
     let mut dangling = new.newly_dangling(old);
     let first = dangling.next()?;
     let mut text =
-        format!("{} refers to {}, which the document lacks", Quoted(&first.from), Quoted(&first.to));
+        format!("{} refers to {}, which the document does not have", Quoted(&first.from), Quoted(&first.to));
     if let more @ 1.. = dangling.count() {
         text += &format!(" ({} such references)", more + 1);
     }

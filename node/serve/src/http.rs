@@ -188,7 +188,7 @@ pub(crate) async fn catch_up(access: &Access, entry: &Entry) -> Result<(), Refus
     // Boxed, so that this rare case does not enlarge the future of every request.
     Box::pin(access.checker.catch_up()).await.map_err(|why| {
         Refusal::soon(format_args!(
-            "this node does not know this credential, and cannot tell whether it is new: {why}"
+            "this node does not know this credential, and cannot determine whether it is new: {why}"
         ))
         .counted_as(Reason::NotReady)
     })

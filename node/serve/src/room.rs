@@ -53,7 +53,7 @@ pub struct Claim {
 
 /// A claim is refused or displaced.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("this node is full, and keeps its room for clients that hold less: send less at once")]
+#[error("this node is at capacity: send fewer concurrent requests, or try another node")]
 pub struct Crowded;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -199,7 +199,7 @@ impl From<Crowded> for LimitError {
 impl From<ReadError> for tonic::Status {
     fn from(error: ReadError) -> Self {
         match error {
-            ReadError::TooLarge => Self::invalid_argument(format!("{error}: send less at once")),
+            ReadError::TooLarge => Self::invalid_argument(format!("{error}: send fewer concurrent requests")),
             ReadError::BrokeOff => Self::unavailable(error.to_string()),
             ReadError::Crowded(crowded) => LimitError::from(crowded).into(),
         }

@@ -1,5 +1,5 @@
-//! Arranges the help: the daily commands on one screen, all commands in groups, connection options only where they
-//! apply, and examples that are never wrapped.
+//! Arranges the help: the daily commands on one screen, all commands in groups, connection options in one
+//! place, and examples that are never wrapped.
 
 use std::ffi::OsString;
 use std::fmt::Write as _;
@@ -18,7 +18,7 @@ const DAILY: &[&str] = &[
 const FURTHER_HELP: &str = "\
 Commands find the cluster through MERIDIAN_ENDPOINTS and MERIDIAN_TOKEN.
 
-  meridian help first-flag   The first ten minutes
+  meridian help first-flag   A ten-minute tutorial
   meridian help topics       The manual: tutorials, tasks and runbooks
   meridian COMMAND --help    One command, with examples
   meridian --help            All commands and options";
@@ -27,7 +27,7 @@ Commands find the cluster through MERIDIAN_ENDPOINTS and MERIDIAN_TOKEN.
 #[rustfmt::skip]
 const GROUPS: &[(&str, &[&str])] = &[
     ("Start here", &["dev", "publish", "flag", "status", "get", "rollback"]),
-    ("Releases", &["history", "diff", "rollout", "pin", "queue", "list", "outcome"]),
+    ("Versions", &["history", "diff", "rollout", "pin", "queue", "list", "outcome"]),
     ("Configs in git or at a vendor", &["plan", "apply", "drift", "mirror"]),
     ("Serving applications", &["watch", "follow", "agent", "bundle", "events"]),
     ("Projects and access", &["project", "env", "key", "operator", "whoami", "expired", "limit", "audit"]),
@@ -45,6 +45,13 @@ const LOCAL: &[&str] = &[
     "init", "serve", "edge", "check-config", "token", "cert", "dev", "bundle", "restore", "recover", "completions",
     "backup verify", "man", "interface", "version",
 ];
+
+/// The command whose subject is the connection options, so its help lists them.
+const SAVES_CONNECTION: [&str; 2] = ["context", "set"];
+
+/// Ends the help of a command that connects to a cluster.
+const CONNECTION_HINT: &str =
+    "Connection options such as --endpoints and --token are listed in `meridian --help`.";
 
 /// The place of an option that follows a command's own, because clap gives `--help` 999.
 const BEFORE_HELP: usize = 998;
@@ -110,7 +117,7 @@ fn styled_text(help: &clap::Error) -> String {
     help.render().ansi().to_string().replace(UNBREAKABLE, " ")
 }
 
-/// Hides the connection options of local commands, and of commands that only list their subcommands.
+/// Hides the connection options of subcommands. Those that connect to a cluster say where the options are listed.
 pub(crate) fn hide_unused_options(program: Command) -> Command {
     fn below(command: Command, path: &[&str], globals: &[Arg]) -> Command {
         command.mut_subcommands(|command| {
@@ -118,15 +125,21 @@ pub(crate) fn hide_unused_options(program: Command) -> Command {
             let path = [path, &[name.as_str()]].concat();
             let is_unused = is_local(&path) || command.is_subcommand_required_set();
             let is_own = |global: &&Arg| command.get_arguments().any(|own| own.get_id() == global.get_id());
+            let is_hidden = path != SAVES_CONNECTION;
             // A command keeps its own copy of a global option.
             let copies =
-                globals.iter().filter(|global| !is_own(global)).cloned().map(|global| match is_unused {
+                globals.iter().filter(|global| !is_own(global)).cloned().map(|global| match is_hidden {
                     true if is_connection_option(&global) => global.hide(true),
                     true => global.help_heading(None).display_order(BEFORE_HELP),
                     false => global,
                 });
             let copies = Vec::from_iter(copies);
-            below(command.args(copies), &path, globals)
+            let mut command = command.args(copies);
+            if is_hidden && !is_unused {
+                let own = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
+                command = command.after_help(own + CONNECTION_HINT);
+            }
+            below(command, &path, globals)
         })
     }
     let globals =

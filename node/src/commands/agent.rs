@@ -22,8 +22,8 @@ pub struct Args {
     #[arg(long, value_name = "NAME")]
     region: Option<String>,
 
-    /// Port of gRPC on 127.0.0.1. HTTP is two above it, and health and metrics three. 0 takes free ports, and logs
-    /// them [default: 7400]
+    /// The gRPC port on 127.0.0.1. HTTP uses this port plus 2, and health and metrics this port plus 3. With 0, the
+    /// agent chooses free ports and logs them [default: 7400]
     #[arg(long, value_name = "PORT", value_parser = clap::value_parser!(u16).range(..=65_532))]
     base_port: Option<u16>,
 

@@ -46,16 +46,16 @@ pub struct Tail {
     #[arg(long, value_name = "PROJECT")]
     project: Option<String>,
 
-    /// Keep the position in this file, and go on from there
+    /// Keep the position in this file, and continue from there after a restart
     #[arg(long, value_name = "FILE")]
     cursor: Option<PathBuf>,
 
-    /// Hand each change to this shell command, in order: as JSON on stdin, and as a message in {text}. The cursor moves on after
-    /// exit 0. With --follow, any other end is tried again
+    /// Run this shell command for each change, in order. It gets the record as JSON on stdin, and {text} is replaced by
+    /// a message. The cursor advances when the command exits with 0. With --follow, a failed command is retried
     #[arg(long, value_name = "CMD", requires = "cursor", value_parser = meridian_ctl::script::command)]
     run: Option<String>,
 
-    /// Kill a run after this time
+    /// Kill the command of --run if it takes longer than this
     #[arg(long, value_name = "TIME", default_value = "1m", requires = "run", value_parser = meridian_ctl::up_to_an_hour)]
     run_timeout: Duration,
 }

@@ -27,7 +27,7 @@ pub enum Command {
         meridian bench fetch --key \"$SDK_KEY\" --not-modified --rate 3000 --duration 1m --plot fetch.svg")]
     Fetch(read::FetchArgs),
 
-    /// Open many streams, publish, and report how soon each stream receives the release
+    /// Open many streams, publish, and report how soon each stream receives the new version
     ///
     /// Creates a project bench-… and leaves it behind. Latency counts from the moment a publish was due.
     #[command(after_help = "Examples:\n  \

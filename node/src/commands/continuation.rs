@@ -17,7 +17,7 @@ pub(super) const LAST_STEPS: &str = "  \
 
 #[derive(Debug, Args)]
 pub(super) struct Floor {
-    /// Continue versions and release times at this number or above [default: the Unix time in milliseconds]
+    /// Continue versions and their timestamps at this number or above [default: the Unix time in milliseconds]
     #[arg(long, value_name = "N", default_value_t = 0, hide_default_value = true)]
     #[arg(value_parser = clap::value_parser!(u64).range(..=MAX_VERSION))]
     pub(super) min_version: u64,
@@ -26,7 +26,8 @@ pub(super) struct Floor {
 pub(super) fn text(Continuation { next_version, revision, clock_is_behind }: Continuation) -> String {
     let mut text = format!(
         "versions continue at {next_version} and revisions at {revision}, above all lost ones. a client that holds a \
-         lost version keeps it until the next publish to its environment. stops that are newer than this data are \
+         lost version keeps it until the next publish to its environment. kill switches that are newer than \
+         this data are \
          lost: repeat each `meridian flag stop` before that publish, with all flags of an environment in one command\n\
          newer keys and tokens are lost too, so their clients get no stop: bring each key back with \
          `meridian key create PROJECT/ENV --import -`, and give each such edge a new token"

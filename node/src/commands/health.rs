@@ -36,7 +36,7 @@ pub struct Args {
 enum Check {
     /// The process needs no restart; requires --admin
     Live,
-    /// Clients may come
+    /// The node is ready to serve clients
     Ready,
     /// The node is ready, and its staleness is within freshness.bound_ms
     Fresh,

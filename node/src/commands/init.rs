@@ -43,7 +43,7 @@ pub struct Init {
     #[arg(long, value_name = "ID", required_unless_present = "add")]
     cluster_id: Option<Name>,
 
-    /// A founder: its id, region, zone, and the host at which peers and clients reach it; repeat for each
+    /// An initial member: its id, region, zone, and the host at which peers and clients reach it; repeat for each
     ///
     /// The node listens on ports 7400 to 7403, or with HOST:PORT on that port and the next three. With a
     /// loopback host it listens only there, otherwise on all addresses.
@@ -94,8 +94,8 @@ pub struct Init {
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
 
-    /// Raft timing, by the round trip between founders: lan (a few ms), default (up to 30 ms), wan (up to 190
-    /// ms), global (up to 350 ms)
+    /// Raft timing, by the round trip between the initial members: lan (a few ms), default (up to 30 ms), wan (up to
+    /// 190 ms), global (up to 350 ms)
     #[arg(long, value_parser = ["lan", "default", "wan", "global"])]
     profile: Option<String>,
 

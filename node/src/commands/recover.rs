@@ -47,7 +47,7 @@ enum RecoverCommand {
         #[arg(long, value_name = "DIR")]
         data_dir: PathBuf,
     },
-    /// List the changes of a retired node that the recovered cluster may lack
+    /// List the changes of a retired node that the recovered cluster may be missing
     ///
     /// Prints audit records, oldest first. For a node that has not met the recovered one, it prints all of them.
     #[command(after_help = "Example:\n  \
@@ -92,8 +92,8 @@ fn open(data_dir: &Path) -> anyhow::Result<Stopped> {
     if let Some(recovered_id) = retired_by(data_dir) {
         let _ = writeln!(
             io::stderr(),
-            "warning: this node is retired, because the cluster was recovered from node {recovered_id}. It lacks all later \
-             changes and stops, so recover from it only if that cluster is lost"
+            "warning: this node is retired, because the cluster was recovered from node {recovered_id}. It is \
+             missing all later changes and kill switches, so recover from it only if that cluster is lost"
         );
     }
     Ok(stopped)

@@ -185,7 +185,7 @@ impl UpstreamSync {
         let version = view.served(environment).map_or(0, |served| served.release.version);
         if self.logged_version.replace(version) != Some(version) {
             match version {
-                0 => tracing::warn!(%environment, "the environment has no release yet: publish one"),
+                0 => tracing::warn!(%environment, "the environment has no version yet: publish one"),
                 _ => tracing::info!(%environment, version, "serving"),
             }
         }
@@ -211,7 +211,7 @@ impl UpstreamSync {
                 told,
                 shown,
                 "the upstream has an earlier state than the copy: ignored until it has caught up; if the cluster \
-                 was founded anew, empty this edge's data_dir or this agent's --cache-dir"
+                 was created anew, empty this edge's data_dir or this agent's --cache-dir"
             );
         }
     }

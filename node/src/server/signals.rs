@@ -32,7 +32,7 @@ pub fn asked_to_stop(until_stdin_closes: bool) -> io::Result<impl Future<Output 
         // The receiver is gone if stdin closed first.
         let _ = signalled.send(next().await);
         next().await;
-        tracing::warn!("a second signal: ending at once");
+        tracing::warn!("a second signal: exiting immediately");
         meridian_api::output_queue::STDERR.flush();
         std::process::exit(1);
     });

@@ -72,7 +72,9 @@ impl Supervisor {
                 Err(_) => "panicked; the log says where".to_owned(),
             };
             match policy {
-                Policy::Dispensable => tracing::error!(task = name, cause, "a task failed; the node goes on"),
+                Policy::Dispensable => {
+                    tracing::error!(task = name, cause, "a task failed; the node keeps running")
+                }
                 Policy::Essential => {
                     first_failure.send_if_modified(|first| {
                         let is_first = first.is_none();

@@ -66,7 +66,7 @@ def test_node_knows_each_client_behind_a_balancer(name, start_node, keep):
 def test_proxy_header_of_a_stranger_is_refused_with_a_hint(start_node):
     node = start_node(network=NETWORK)
     assert grpc_status(CLIENT, node.grpc, "--haproxy-protocol") == CLOSED
-    until(lambda: re.search(f"proxy_protocol_from lacks.*{CLIENT}", node.log.read_text()), "the hint in the log")
+    until(lambda: re.search(f"not in proxy_protocol_from.*{CLIENT}", node.log.read_text()), "the hint in the log")
 
 
 def test_drained_node_fails_the_checks_of_haproxy(start_node, keep):

@@ -162,7 +162,7 @@ async function testOutage() {
   const newcomer = await tools.newTab("operator-that-this-node-cannot-check");
   await newcomer.page.goto(page.url());
   await newcomer.page.getByRole("heading", { level: 1, name: "This node cannot show the cluster now" }).waitFor();
-  await newcomer.sees("cannot tell whether");
+  await newcomer.sees("cannot determine whether");
   await newcomer.page.close();
   const flags = await tools.newTab(cluster.operator_token);
   await flags.open("demo/production", { id: "gate/checkout" }, follower.region);

@@ -262,7 +262,7 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
   await inspect("rollout-abort");
   await press("Switch it back on", "checkbox", "Space");
   await press("Abort");
-  await sees(/The stop ends with its rollout: .* stopped flag\/cart .*INC-31/, page.getByRole("alert"));
+  await sees(/The kill switch ends with its rollout: .* stopped flag\/cart .*INC-31/, page.getByRole("alert"));
   assert.deepEqual([await isStopped("cart"), await isStopped("gift")], [false, true]);
   await inspect("rollout-aborted");
 

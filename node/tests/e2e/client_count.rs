@@ -101,7 +101,7 @@ fn hung_agent_is_missing_after_a_restart_of_its_node_and_until_its_own() {
     agent.kill();
     agent.start_ready();
     until("the agent is back", || {
-        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the stop")
+        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the kill switch")
     });
     agent.kill();
     until("the agent has left", || run(&cluster, STOP).ok().contains("know of no client"));
@@ -186,7 +186,7 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
 
     std::fs::write(key_file.path(), new).unwrap();
     until("the agent is back", || {
-        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the stop")
+        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the kill switch")
     });
     assert!(!is_named());
 }
@@ -212,7 +212,7 @@ fn agent_with_a_rotated_key_stays_missing_after_the_revocation() {
 
     std::fs::write(key_file.path(), new).unwrap();
     until("the agent is back", || {
-        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the stop")
+        run(&cluster, STOP).ok().contains("1 of 1 connected clients have the kill switch")
     });
 }
 

@@ -42,14 +42,19 @@ fn long_help_has_all_commands() {
 }
 
 #[test]
-fn connection_options_are_shown_where_they_apply_and_accepted_everywhere() {
-    let is_shown =
-        |command: &str| meridian(&words(&format!("{command} --help"))).ok().contains("--server-name");
-    for command in ["", "publish", "member add", "backup", "doctor", "agent"] {
-        assert!(is_shown(command), "{command}");
+fn connection_options_are_listed_in_one_place_and_accepted_everywhere() {
+    let lists_and_refers = |command: &str| {
+        let help = meridian(&words(&format!("{command} --help"))).ok();
+        (help.contains("--server-name"), help.contains("Connection options such as"))
+    };
+    for command in ["", "context set"] {
+        assert_eq!(lists_and_refers(command), (true, false), "{command}");
+    }
+    for command in ["publish", "member add", "backup", "doctor", "agent"] {
+        assert_eq!(lists_and_refers(command), (false, true), "{command}");
     }
     for command in ["init", "serve", "completions", "cert renew", "backup verify", "member"] {
-        assert!(!is_shown(command), "{command}");
+        assert_eq!(lists_and_refers(command), (false, false), "{command}");
     }
     meridian(&words("--endpoints a:1 token --deadline 1s -o json")).json();
     meridian_with(&[("MERIDIAN_ENDPOINTS", "nonsense"), ("MERIDIAN_DEADLINE", "soon")], &["token"]).ok();

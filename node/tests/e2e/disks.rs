@@ -166,7 +166,7 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     };
     let mut publishes = std::iter::repeat_with(|| cluster.publish(&noise(1_000_000))).take(40);
     let refused = publishes.find(|publish| publish.code != 0).expect("40 MB do not fit");
-    refused.fails(exit::BUSY.into(), &["room only for emergencies", "shop/live (", "--keep-releases"]);
+    refused.fails(exit::BUSY.into(), &["space only for emergency changes", "shop/live (", "--keep-releases"]);
     let large = file(noise(4_000_000));
     let refused =
         run(&format!("publish pay/live {} --format json --token {}", large.path().display(), team.trim()));
@@ -182,7 +182,7 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     };
     disks.iter().for_each(ballast);
     until("status names the disks", || {
-        run("status").stdout.matches("room only for emergencies").count() == 3
+        run("status").stdout.matches("space only for emergency changes").count() == 3
     });
     // Each attempt has another document, because the leader may take one before it hears of the full disks.
     let mut documents = (10..).map(|number| number.to_string());

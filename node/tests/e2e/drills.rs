@@ -44,7 +44,7 @@ fn drill_in_unsafe_state_is_refused() {
     cluster.seed_release("1");
     forced(&[]).fails(1, &["no terminal", "--yes"]);
     forced(&["--yes", "--publish", "shop/live"])
-        .fails(1, &["a release that no drill published", "env create"]);
+        .fails(1, &["a version that no drill published", "env create"]);
 
     // The limit comes only now, because it also refuses the probes of the other nodes, and that spends the budget.
     let full = &cluster.nodes[0];

@@ -84,7 +84,7 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     apply(2, true, "").ok();
     at.run("flag disable ENV grün --now --reason INC-1").ok();
     assert_eq!(apply(2, true, "").ok(), "");
-    at.says("plan DIR", 0, &["on its way", "lacks a change by hand"]);
+    at.says("plan DIR", 0, &["on its way", "is missing a manual change"]);
     at.finish_rollout();
     apply(2, true, " --over v").fails(4, &["--over 'entry/grün'", "`--over v` has no effect"]);
     apply(2, true, " --over v,grün").ok();

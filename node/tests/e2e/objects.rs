@@ -184,7 +184,11 @@ fn switch_during_rollout_reaches_all_regions_and_survives_abort() {
         }
     };
     cluster.publish(&live.1, "json", document(true, true), &[]).ok();
-    assert!(live.run("flag disable", "b").ok().contains("first now, all regions in 60 min (at once: --now"));
+    assert!(
+        live.run("flag disable", "b")
+            .ok()
+            .contains("first now, all regions in 60 min (to skip the stages: --now")
+    );
     serve(document(true, false), document(true, true));
     assert!(live.run("flag list", "").ok().contains("off in first, on elsewhere"));
     live.run("flag disable", "a").fails(4, &["--now"]);
@@ -207,7 +211,7 @@ fn switch_during_rollout_reaches_all_regions_and_survives_abort() {
     assert!(
         live.run("flag enable", "a")
             .ok()
-            .contains("on in all regions (version 9); the rollout of 6 goes on with it as 10")
+            .contains("on in all regions (version 9); the rollout of 6 continues with it as 10")
     );
     live.run("rollout advance", "--reason fine").ok();
     assert_eq!(

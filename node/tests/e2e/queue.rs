@@ -138,7 +138,7 @@ fn queued_enable_names_the_kill_switch_and_outlasts_an_abort() {
     team.bob.run("flag disable ENV cart --now --reason INC-812").ok();
     team.ann.run("flag enable ENV cart --queue").says(&["pin/ended", "queue-enable-bob", "INC-812"]);
     team.ann.run("rollout abort ENV --reason wrong").ok();
-    team.ann.run("queue resume ENV").says(&["goes on"]);
+    team.ann.run("queue resume ENV").says(&["continues"]);
     until("the queue is released", || queue(&team).is_empty());
     assert_eq!(team.cart_and_price(), (true, 10), "{}", team.admin.run("audit tail").ok());
 }

@@ -100,20 +100,21 @@ fn commands_page_is_current() {
         Vec::from_iter(text.lines().map(str::trim_end)).join("\n")
     };
     let root = help("");
-    // The global options are the last section before the examples, and every command that connects repeats them.
+    // Every command repeats these parts, which the page has once.
     let whoami = help("whoami");
-    let start = whoami[..whoami.find("\nCluster and output").unwrap()].trim_end().len();
-    let global = &whoami[start..whoami.find("\n\nExample").unwrap()];
-    let output = &global[global.find("  -o, --output").unwrap()..global.find("      --deadline").unwrap()];
+    let output = &whoami[whoami.find("  -o, --output").unwrap()..whoami.find("  -h, --help").unwrap()];
+    let hint = &whoami[whoami.find("\n\nConnection options").unwrap()..];
+    let exit_codes = &whoami[whoami.find("\n\nExit codes").unwrap()..whoami.len() - hint.len()];
     let mut page = format!(
         "# Commands\n\n`just reference` generates this page from `--help`. Every command also takes the options \
-         of `meridian` itself.\n\n```text\n{root}\n```\n"
+         of `meridian` itself, and the [exit codes](errors.md#exit-codes) are the same unless a command \
+         lists its own.\n\n```text\n{root}\n```\n"
     );
     for command in interface("command ").filter(|line| !line.contains(" -") && !line.contains(['<', '('])) {
         if !command.starts_with('-') {
             page += &format!(
                 "\n## meridian {command}\n\n```text\n{}\n```\n",
-                help(command).replace(global, "").replace(output, "")
+                help(command).replace(hint, "").replace(exit_codes, "").replace(output, "")
             );
         }
     }

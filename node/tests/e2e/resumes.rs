@@ -106,7 +106,7 @@ fn resume_serves_the_last_publish_on_off_or_absent() {
     cart(true.into());
     stop();
     cart(false.into());
-    team.bob.run("flag resume ENV cart").says(&["the stop ends", "stop/still-off"]);
+    team.bob.run("flag resume ENV cart").says(&["the kill switch ends", "stop/still-off"]);
     assert_eq!(team.served()["cart"], false);
 
     stop();
@@ -115,7 +115,9 @@ fn resume_serves_the_last_publish_on_off_or_absent() {
 
     stop();
     cart(Value::Null);
-    team.bob.run("flag enable ENV cart --dry-run").says(&["the last publish lacks it", "flag resume"]);
+    team.bob
+        .run("flag enable ENV cart --dry-run")
+        .says(&["the last publish does not have it", "flag resume"]);
     team.bob.run("flag resume ENV cart").says(&["entry/cart is deleted"]);
     assert_eq!((team.served().get("cart"), team.pins().len()), (None, 0));
 }

@@ -36,7 +36,7 @@ fn check_and_alert_leave_a_staged_stop_unless_the_check_asks_otherwise() {
     assert_eq!(at.served()["search"], true);
 
     let said = at.run("rollout check ENV errors --run false --abort-retreats");
-    assert!(said.code == 13 && said.stderr.contains("the stop ends with its rollout"), "{said:#?}");
+    assert!(said.code == 13 && said.stderr.contains("the kill switch ends with its rollout"), "{said:#?}");
     assert_eq!(at.served()["search"], false);
 }
 
@@ -53,7 +53,7 @@ fn guard_reverts_a_staged_stop_and_names_it() {
     until("the stop arrives", || config.status().version == 2);
     config.reject("the old cart is gone");
     until("the revert arrives", || config.status().version == 3);
-    at.says("rollout status ENV", 0, &["this ends the stop of entry/cart"]);
+    at.says("rollout status ENV", 0, &["this ends the kill switch of entry/cart"]);
 }
 
 #[test]

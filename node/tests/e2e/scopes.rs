@@ -146,7 +146,7 @@ fn version_whose_rollout_did_not_finish_is_never_restored_by_a_policy_only_token
         ci.run("rollout abort ENV --reason broken").ok();
     }
     for version in [2, 4, 6] {
-        ci.run(&format!("rollback ENV --to {version}")).fails(5, &["taken back in its stages"]);
+        ci.run(&format!("rollback ENV --to {version}")).fails(5, &["rolled back during its rollout"]);
     }
     for version in [1, 5, 3] {
         ci.run(&format!("rollback ENV --to {version}")).ok();

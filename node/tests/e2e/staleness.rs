@@ -21,11 +21,14 @@ fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
     until("node 3 is stale", is_stale);
 
     let stop = near.meridian(&words("flag stop shop/live checkout --now --reason INC-1"));
-    stop.says(&["connected clients have the stop; node 3 in r3 does not answer, so its clients may lack it"]);
+    stop.says(&[
+        "connected clients have the kill switch; node 3 in r3 does not answer, so its clients may not have it",
+    ]);
 
     let check = third.meridian(&words("status --check"));
     assert_eq!(check.code, 10);
-    for part in ["no further voter may be lost: node 3 is stale", "\nnode 3: stale: it may lack the changes"]
+    for part in
+        ["no further voter may be lost: node 3 is stale", "\nnode 3: stale: it may be missing the changes"]
     {
         assert!(check.stdout.contains(part), "{check:#?}");
     }
@@ -36,7 +39,7 @@ fn follower_without_its_leader_fails_the_checks_until_a_transfer() {
 
     // Node 1 still does not reach node 3, so the new leader must count.
     let stop = near.meridian(&words("flag stop shop/live checkout --now --reason INC-1 --wait")).ok();
-    assert!(!stop.contains("may lack it"), "{stop}");
+    assert!(!stop.contains("may not have it"), "{stop}");
 }
 
 #[test]
@@ -79,7 +82,7 @@ fn silent_node_is_named_after_a_stop_and_holds_back_a_drain() {
     let stop = cluster.meridian(&words("flag stop shop/live checkout --now --reason INC-1 --wait")).ok();
     let last = stop.lines().last().unwrap();
     assert!(last.starts_with("done: ") && !last.contains("all regions"), "{stop}");
-    assert!(last.ends_with("node 3 in r3 does not answer, so its clients may lack it"), "{stop}");
+    assert!(last.ends_with("node 3 in r3 does not answer, so its clients may not have it"), "{stop}");
 
     cluster
         .meridian(&words("drain 2 --timeout 2s"))

@@ -87,5 +87,5 @@ fn import_of_client_key_warns_what_visitors_read() {
     assert_eq!(created["client_key"], true);
     let id = created["id"].as_str().unwrap();
     let rotated = cluster.meridian(&["key", "rotate", id, "--import", "client-of-the-visitors-4"]).stderr;
-    assert!(rotated.contains("every visitor"), "{rotated}");
+    assert!(rotated.contains("every user"), "{rotated}");
 }

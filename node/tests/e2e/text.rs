@@ -134,7 +134,7 @@ fn text_undoes_a_kill_switch_or_a_stop_only_by_name() {
     at.cluster.publish(&at.environment, "json", r#"{"a":{"b":true}}"#, &["--accept", "format"]).ok();
     at.run("flag stop ENV a.b").ok();
     at.says("rollback ENV --to 3 --accept format", 0, &["stop/no-flag"]);
-    at.says("flag resume ENV a.b", 0, &["the stop ends"]);
+    at.says("flag resume ENV a.b", 0, &["the kill switch ends"]);
     assert_eq!(at.run("get ENV").ok(), FORMS[1]);
 }
 

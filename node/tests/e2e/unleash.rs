@@ -82,7 +82,7 @@ fn unleash_poll_never_empties_or_takes_back_an_sdk() {
     let node = &cluster.nodes[0];
     let of_json = run(&cluster, "key create shop/live");
     for (key, status, cause) in [
-        (&*key, 400, "shop/flags has no release"),
+        (&*key, 400, "shop/flags has no published version"),
         (&of_json, 400, "has the format json"),
         ("", 401, "no sdk key"),
         ("*:production.of-another-server", 403, "meridian key create"),

@@ -85,7 +85,7 @@ fn finish_before_the_roll_warns_and_keeps_its_exit_code() {
 
 #[test]
 fn status_notes_an_earlier_stop_until_it_is_repeated() {
-    const NOTE: &str = "note: a write can undo a kill switch of shop/live";
+    const NOTE: &str = "note: a publish can turn on a disabled flag of shop/live";
     let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
     for (format, document, options) in [
         ("json", json!({"cart": {"enabled": true}}), " --now --reason INC-1"),

@@ -153,7 +153,7 @@ fn equal_situations_give_equal_exit_codes() {
         let waited = cell.wait(leader, "2s");
         assert_eq!(waited.code, FROZEN.code, "{waited:#?}");
         assert_eq!(advised(&waited.stderr, "drain"), format!("drain --region {frozen}"));
-        let again = if waited.stderr.contains("the same command goes on") {
+        let again = if waited.stderr.contains("the same command continues") {
             cell.lines[0]
         } else {
             advised(&waited.stderr, "rollout wait")

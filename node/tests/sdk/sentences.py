@@ -95,7 +95,7 @@ class Reader:
         elif "%" in result:
             parts = re.findall(r"([\d.]+) % get (.*?)(?=, and the other |, [\d.]+ % |$)", result)
         parts = [(float(share), label(value)) for share, value in parts]
-        return lambda user: all(test(user) for test in tests), parts, result.endswith("go on to what follows")
+        return lambda user: all(test(user) for test in tests), parts, result.endswith("continue to what follows")
 
     def clause(self, clause):
         if member := re.fullmatch(r"the user is (not )?in segment (\S+)", clause):

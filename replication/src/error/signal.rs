@@ -19,7 +19,7 @@ impl FatalSignal {
         self.reason.send_if_modified(|reason| {
             let first = reason.is_none();
             if first {
-                tracing::error!(%fatal, "this member cannot go on");
+                tracing::error!(%fatal, "this member cannot continue");
                 *reason = Some(fatal);
             }
             first

@@ -48,7 +48,7 @@ pub(super) fn log_stops(directory: &Directory) {
             at = utc(pin.time_ms),
             reason = pin.reason,
             stops = stops.len(),
-            "this node holds a stop: if the cluster was recovered without it, repeat it there"
+            "this node holds a kill switch: if the cluster was recovered without it, repeat it there"
         );
     }
 }

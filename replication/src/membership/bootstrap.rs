@@ -50,7 +50,7 @@ pub(crate) async fn run(
             answers.iter().filter_map(|(id, answer)| Some(format!("node {id}: {}", answer.as_ref().err()?)));
         let missing: Vec<String> = missing.collect();
         if !missing.is_empty() && missing != logged {
-            tracing::info!("waiting for the other founders: {}", missing.join("; "));
+            tracing::info!("waiting for the other initial members: {}", missing.join("; "));
             logged.clone_from(&missing);
         }
         *node.waiting_for.lock() = missing;
@@ -130,7 +130,7 @@ async fn found(node: &LocalNode, members: BTreeMap<u64, Member>) {
     let voters: Vec<u64> = members.keys().copied().collect();
     let Ok(engine) = node.cluster.raft.engine() else { return };
     match engine.initialize(members).await {
-        Ok(()) => tracing::info!(?voters, "the cluster is founded"),
+        Ok(()) => tracing::info!(?voters, "the cluster is bootstrapped"),
         // The leader of a cluster founded meanwhile was faster.
         Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
         Err(error) => tracing::error!(%error, "cannot found the cluster"),

@@ -76,8 +76,7 @@ pub(crate) async fn join(
 pub(crate) async fn leave(cluster: &Arc<Coordinator>, caller: Caller) -> proto::LeaveResponse {
     let node_id = caller.node_id;
     if cluster.roster().voters().contains(&node_id) {
-        let refused =
-            format!("node {node_id} has a vote: an operator removes it with `meridian member remove`");
+        let refused = format!("node {node_id} has a vote: remove it with `meridian member remove`");
         return proto::LeaveResponse { refused, try_again: false };
     }
     let request =
@@ -309,7 +308,7 @@ fn check_token(token: &str, known: &[[u8; 32]], member: &Member) -> Result<(), J
     if token.is_empty() {
         let address = &member.peer_address;
         return Err(JoinError::Retry(format!(
-            "it has no join token: an operator lets it in with `meridian member add {address}`"
+            "it has no join token: add it with `meridian member add {address}`"
         )));
     }
     if known.is_empty() {
@@ -403,7 +402,7 @@ fn check_same_cluster(cluster: &Coordinator, answer: &proto::IdentifyResponse) -
     };
     if answer.initialized && !answer.members.iter().any(shared) {
         return Err(JoinError::Final(format!(
-            "node {} has data of another founding of this cluster: move its data directory away",
+            "node {} has data from another bootstrap of this cluster: move its data directory away",
             answer.node_id
         )));
     }

@@ -156,7 +156,7 @@ async fn check_settings(
     {
         match shared_settings::compare(cluster, *node, &progress.member.peer_address).await {
             Comparison::Equal => {}
-            Comparison::Untold => tracing::warn!(node, "the learner is too old to tell its settings"),
+            Comparison::Untold => tracing::warn!(node, "the learner is too old to report its settings"),
             Comparison::Different(why) if force => overridden.push(why),
             Comparison::Different(why) => refusals.push(format!("{why} (can be forced)")),
             Comparison::Unfit(why) => refusals.push(why),

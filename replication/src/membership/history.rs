@@ -135,8 +135,8 @@ impl Lookout {
             };
             if !was_rival {
                 tracing::error!(
-                    "another history of this cluster answers at the address of node {id}. This node goes on, because \
-                     {objection} (`meridian help MeridianTwoHistories`)"
+                    "another history of this cluster answers at the address of node {id}. This node keeps \
+                     running, because {objection} (`meridian help MeridianTwoHistories`)"
                 );
             }
             sight.believes_rivals &= objection != Objection::Copy;

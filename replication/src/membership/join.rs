@@ -278,7 +278,7 @@ pub(crate) async fn leave(cluster: &Coordinator) {
     while let Ok(answer) = timeout_at(deadline, ask_to_leave(cluster)).await {
         match answer {
             Ok(proto::LeaveResponse { refused, .. }) if refused.is_empty() => {
-                return tracing::info!("this node has left the cluster for good");
+                return tracing::info!("this node has left the cluster permanently");
             }
             Ok(proto::LeaveResponse { refused, try_again: false }) => {
                 why = refused;

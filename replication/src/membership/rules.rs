@@ -30,7 +30,7 @@ pub(crate) enum RuleError {
          lost node, follow `meridian help replace-a-lost-node`"
     )]
     NotJoined { node: u64 },
-    #[error("node {node} is not a member: members are {}, and a removal retires its id for good", list_ids(.members))]
+    #[error("node {node} is not a member: members are {}, and a removal retires its id permanently", list_ids(.members))]
     NeverJoined { node: u64, members: Vec<u64> },
     #[error("node {node} is removed already: give node {new} a vote with `meridian member promote {new}`")]
     AlreadyRemoved { node: u64, new: u64 },

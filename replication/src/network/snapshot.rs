@@ -97,7 +97,7 @@ pub(crate) async fn send(
         }
         if let Some((file, parts)) = reading.take() {
             if step.offset > 0 {
-                tracing::info!(snapshot = file.name(), offset = step.offset, "a snapshot transfer goes on");
+                tracing::info!(snapshot = file.name(), offset = step.offset, "a snapshot transfer continues");
             }
             tokio::spawn(send_chunks(file, step.offset, parts));
         }

@@ -38,7 +38,7 @@ pub enum NotReady {
 
 fn founders(waiting_for: &[String]) -> String {
     match waiting_for {
-        [] => "the founder with the lowest id to form the cluster".to_owned(),
+        [] => "the initial member with the lowest id to form the cluster".to_owned(),
         some => some.join("; "),
     }
 }

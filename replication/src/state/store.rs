@@ -82,7 +82,7 @@ impl Store {
         let (log, mut files) = (self.log().ok()?, LogFiles::default());
         let next = self.newest_snapshot().map_or(0, |file| file.index() + 1);
         if let Err(error) = files.scan(&self.dirs.log, next, |_| Ok(())) {
-            tracing::warn!(error = error.with_cause(), "some older releases cannot be read for now");
+            tracing::warn!(error = error.with_cause(), "some older versions cannot be read for now");
         }
         *self.log.lock() = Some(Log::ReadOnly(Arc::new(files)));
         Some(log)

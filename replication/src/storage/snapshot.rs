@@ -246,7 +246,7 @@ impl SnapshotFile {
             Form::Patch { base } => self.extent(&base).is_some_and(|base| base.offset < extent.offset),
             Form::Whole | Form::Unpatchable => true,
         };
-        if documents.iter().all(has_base) { Ok(()) } else { Err("a patch lacks its base") }
+        if documents.iter().all(has_base) { Ok(()) } else { Err("the base of a patch is missing") }
     }
 
     /// Gives a synced file its final name, durably.

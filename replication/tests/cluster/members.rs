@@ -177,7 +177,7 @@ async fn node_without_token_waits_for_operator() {
     let mut cluster = Cluster::started(3).await;
     cluster.join(4, "eu-west", None, false).await;
     let address = cluster.guests[&4].own.peer_address.clone();
-    let expected = format!("an operator lets it in with `meridian member add {address}`");
+    let expected = format!("add it with `meridian member add {address}`");
     cluster.until("it says what it waits for", async || cluster.waiting_for(4).contains(&expected)).await;
     assert_eq!(cluster.up[&1].members().len(), 3);
 
@@ -344,7 +344,7 @@ async fn last_voter_cannot_be_removed() {
 async fn id_that_never_joined_is_retired_only_by_force() {
     let cluster = Cluster::started(1).await;
     let refused = refusal(cluster.change(Remove(vec![7]), false).await);
-    assert!(refused.ends_with("retires its id for good (can be forced)"), "{refused}");
+    assert!(refused.ends_with("retires its id permanently (can be forced)"), "{refused}");
     assert_eq!(cluster.change(Remove(vec![7]), true).await.unwrap().overridden.len(), 1);
     assert!(cluster.journal(1).iter().any(|line| line.contains("7 left the cluster for good")));
     cluster.change(Remove(vec![7]), false).await.unwrap();

@@ -145,8 +145,9 @@ impl ChangedObjects {
 }
 
 fn unconfirmed_stop() -> FindingView {
-    let message = "the node does not confirm that all users get the safe value, or that the stop stays: if it is older than \
-                   0.3.0, upgrade all nodes, run `meridian upgrade finish`, and stop the flag again";
+    let message = "the node does not confirm that all users get the safe value, or that the flag stays stopped: \
+                   if it is older than 0.3.0, upgrade all nodes, run `meridian upgrade finish`, and stop the \
+                   flag again";
     FindingView::from(admin::Finding {
         severity: admin::finding::Severity::Warning.into(),
         path: "$".to_owned(),

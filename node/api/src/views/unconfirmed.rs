@@ -34,11 +34,11 @@ impl Unconfirmed {
         let facts = named.join(", and ");
         match (named.len(), further.len()) {
             (0, _) => None,
-            (1, _) => Some(format!("{facts}, so its clients may lack {what}")),
-            (_, 0) => Some(format!("{facts}, so their clients may lack {what}")),
-            (_, more) => {
-                Some(format!("{facts}, so their clients and those of at least {more} more may lack {what}"))
-            }
+            (1, _) => Some(format!("{facts}, so its clients may not have {what}")),
+            (_, 0) => Some(format!("{facts}, so their clients may not have {what}")),
+            (_, more) => Some(format!(
+                "{facts}, so their clients and those of at least {more} more may not have {what}"
+            )),
         }
     }
 }
@@ -60,9 +60,14 @@ mod tests {
         let client = Laggard { key: "web (12ab34cd)".into(), ..node(0) };
         for (count, expected) in [
             (0, None),
-            (1, Some("node 1 in a is late, so its clients may lack it")),
-            (2, Some("node 1 in a is late, and node 2 in a is late, so their clients may lack it")),
-            (5, Some("and node 3 in a is late, so their clients and those of at least 2 more may lack it")),
+            (1, Some("node 1 in a is late, so its clients may not have it")),
+            (2, Some("node 1 in a is late, and node 2 in a is late, so their clients may not have it")),
+            (
+                5,
+                Some(
+                    "and node 3 in a is late, so their clients and those of at least 2 more may not have it",
+                ),
+            ),
         ] {
             let laggards = (1..=count).map(node).chain([client.clone()]).collect();
             let sentence =

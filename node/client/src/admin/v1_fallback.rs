@@ -54,7 +54,7 @@ impl OldNode {
             request_id: message.request_id,
             options: message.options.unwrap_or_default(),
         };
-        let what = message.what.ok_or_else(|| Status::invalid_argument("the write lacks `what`"))?;
+        let what = message.what.ok_or_else(|| Status::invalid_argument("the write has no `what`"))?;
         if let Some(option) = misplaced_option(&what, &terms.options) {
             return Err(Status::invalid_argument(format!(
                 "`{option}` does not apply to this write: leave it out"

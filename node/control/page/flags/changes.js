@@ -72,7 +72,7 @@ export function unsendable({ id, edit }) {
   ]);
   return shares
     .filter(({ share }) => typeof share !== "number")
-    .map(({ field }) => ({ id, field, message: "a share is a number from 0 to 100" }));
+    .map(({ field }) => ({ id, field, message: "a percentage is a number from 0 to 100" }));
 }
 
 /**

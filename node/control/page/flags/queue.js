@@ -44,7 +44,7 @@ export function queuedCard({ environment, session, watch }, { ids, by, message, 
     }
   }
   const withdraw = () => send({ remove: ids[0] }, `The queued change of ${list(ids.map(nameOf))} is withdrawn.`);
-  const resume = () => send("resume", "The queue goes on.");
+  const resume = () => send("resume", "The queue continues.");
   const allPaused = several(watch.news.queue.filter((it) => it.paused).length, "paused change");
   return h(
     "section",

@@ -20,7 +20,7 @@ export function timing({ blocks_for_ms, rollout, queued, freshness }) {
     const begins = queued.begins_in_ms ? `, in ${duration(queued.begins_in_ms)} at the earliest` : "";
     return `It waits in the queue until the rollout of version ${queued.behind_version} is done${begins}.`;
   }
-  if (blocks_for_ms === 0) return `All regions get it at once.${rollout ? " The running rollout goes on with it." : ""}`;
+  if (blocks_for_ms === 0) return `All regions get it immediately.${rollout ? " The running rollout continues with it." : ""}`;
   return `It goes in stages: ${rollout}. Other changes wait for at least ${duration(blocks_for_ms)}.`;
 }
 

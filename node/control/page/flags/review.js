@@ -300,7 +300,7 @@ class Review {
         h("b", {}, `Version ${rollout.version} changes ${names}, and is still rolling out. `),
         `${isUndo ? "An undo would wait" : "A queued change waits"} until all regions have that version.`,
       ),
-      h("p", {}, `An abort takes it back at once. ${alsoTakenBack(rollout, ids)}`),
+      h("p", {}, `An abort rolls it back immediately. ${alsoTakenBack(rollout, ids)}`),
       h("div", {}, button("Abort the rollout", abort, { class: isUndo ? "main danger" : "danger" })),
     );
   }
@@ -373,7 +373,7 @@ class Review {
     else if (cause === "rollout-running") {
       text = `${sentence(fact)} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
     } else if (remedies.includes("again")) {
-      text = cause === "reverted-before" ? "The same change was rolled out before, and taken back." : sentence(fact);
+      text = cause === "reverted-before" ? "The same change was rolled out before, and rolled back." : sentence(fact);
       way = goOn({ again: true });
     } else if (remedies.includes("accept")) {
       text = "This change looks like a mistake.";
@@ -460,7 +460,7 @@ class Review {
     const stops = outcome.stops ?? [];
     if (!release && stops.length > 0) return this.conclude("The stop is in force. Users get the same as before.");
     if (!release && outcome.warnings.some(({ rule }) => rule === "stop/waits"))
-      return this.conclude("Each region keeps the stop until the running rollout reaches it.");
+      return this.conclude("The flag stays stopped in each region until the running rollout reaches it.");
     if (!release && changes.some(({ resume }) => resume)) return this.conclude("The stop has ended. Users get the same as before.");
     if (!release) return this.conclude("All of this is so already. Nothing was published.");
     const stopped =
@@ -474,12 +474,12 @@ class Review {
       environment.arrival(release.version).then(
         ({ unconfirmed: gap, clients }) =>
           toast(`${published} ${stopped}${gap ? `, but ${gap}` : " in all regions"}${clients ? `; ${clients}` : ""}.`),
-        () => toast(`${published} ${stopped}, but this node cannot tell which regions have the stop.`),
+        () => toast(`${published} ${stopped}, but this node cannot determine which regions have the kill switch.`),
       );
     }
     this.stillStopped(outcome).then(
       (text) => text && toast(`${published} ${text} ${timing(outcome)}`),
-      () => toast(`${published} ${timing(outcome)} The node does not tell whether a colleague has stopped a flag meanwhile.`),
+      () => toast(`${published} ${timing(outcome)} The node does not report whether a colleague has stopped a flag meanwhile.`),
     );
   }
 

@@ -102,7 +102,7 @@ function controls(form) {
   };
   const isFull = isSegment && model.rules.length >= (abilities.max_segment_rules ?? Infinity);
   const order = abilities.falls_through
-    ? "A user outside of a rule's share goes on to the next rule."
+    ? "A user outside of a rule's percentage continues to the next rule."
     : "The first rule whose conditions hold decides.";
   const hint = model.rules.length > 1 && h("small", {}, isSegment ? "A user who meets any rule is a member." : order);
   return [

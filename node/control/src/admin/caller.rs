@@ -79,7 +79,8 @@ impl Caller {
         let call = Call { project: project.clone(), token: self.operator.id(), bytes, is_exempt };
         let under_way = self.shared.throttle.enter(call, self.time_left()).await.ok_or_else(|| {
             status::busy(format!(
-                "project {project} sends more than its share of calls while other projects work: send fewer at once"
+                "project {project} is using more than its quota of calls while other projects are busy: send \
+                 fewer concurrent calls"
             ))
         })?;
         self.under_way = Some(Arc::new(under_way));

@@ -119,8 +119,8 @@ fn founding(node_id: u64, readiness: &Readiness) -> Diagnosis {
     };
     Subject::Founding.needs_human(
         format!("node {node_id} is not in a cluster yet{state}"),
-        "start every founder, and let the nodes reach each other's peer ports. A node that joins later needs a join \
-         token or `meridian member add`",
+        "start every initial member, and let the nodes reach each other's peer ports. A node that joins later \
+         needs a join token or `meridian member add`",
     )
 }
 
@@ -171,7 +171,7 @@ fn node(report: &NodeReport, leader: Option<u64>, longest_log: u64, freshness: F
         (true, _) if is_current(status, freshness) => String::new(),
         (true, _) => match status.staleness_ms.map(Duration::from_millis) {
             Some(staleness) => {
-                format!("stale: it may lack the changes of the last {} s", staleness.as_secs())
+                format!("stale: it may be missing the changes of the last {} s", staleness.as_secs())
             }
             None => "stale: it has not caught up with a leader since it started".to_owned(),
         },
@@ -277,7 +277,7 @@ mod tests {
                 (4, false, false, 0, problem("no answer within 500 ms")),
                 (5, false, false, 61, problem("catching up: applied 40 of 100")),
                 (6, false, true, 1, problem("")),
-                (7, false, false, 1, problem("stale: it may lack the changes of the last 5 s")),
+                (7, false, false, 1, problem("stale: it may be missing the changes of the last 5 s")),
                 (8, false, false, 1, problem("stale: it has not caught up with a leader since it started")),
             ]
         );

@@ -53,7 +53,7 @@ pub(super) async fn force_placement(
     caller: &Caller,
     request: ForcePlacementRequest,
 ) -> Result<ForcePlacementResponse, Status> {
-    let base = request.base.ok_or_else(|| Status::invalid_argument("the request lacks `base`"))?;
+    let base = request.base.ok_or_else(|| Status::invalid_argument("the request has no `base`"))?;
     let mut response = ForcePlacementResponse::default();
     response.placement = Some(place(caller, base, true).await?);
     Ok(response)

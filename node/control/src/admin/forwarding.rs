@@ -85,7 +85,7 @@ impl Middleware for Forwarding {
         };
         // Not a refusal as busy, because the client would avoid this node for up to a second. The death of a leader fills
         // the places, and this node may be the next leader.
-        let too_many = || unsent("it forwards too many, so send fewer at once");
+        let too_many = || unsent("it is forwarding too many, so send fewer concurrent commands");
         let forward = |head| timeout_at(deadline, self.forward(&leader, head, message, deadline));
         let unknown = |why: String| {
             Status::deadline_exceeded(format!(

@@ -67,7 +67,7 @@ pub(super) async fn stored_document(caller: &Caller, release: &Release) -> Resul
     let kept = caller.handle().document(release).await.map_err(|error| status::read(&error))?;
     // Releases of two formats can share their bytes.
     let kept = kept.map(|document| Document { format: release.format, ..document });
-    kept.ok_or_else(|| Status::unavailable("the release left the history meanwhile: try again"))
+    kept.ok_or_else(|| Status::unavailable("the version has just been dropped from the history: try again"))
 }
 
 async fn ask<Q: Question>(

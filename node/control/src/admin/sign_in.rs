@@ -159,7 +159,10 @@ fn settle_lower_rules(sign_in: &mut SignIn, state_version: u32) -> Option<String
     };
     sign_in.drop_lower_rules();
     obstacle.map(|why| {
-        format!("this token lacks the reading rights of your lower rules, because {why}: `meridian login --rule` chooses one")
+        format!(
+            "this token does not have the reading rights of your lower rules, because {why}: `meridian login \
+             --rule` chooses one"
+        )
     })
 }
 

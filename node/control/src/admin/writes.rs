@@ -27,8 +27,7 @@ const WARNING: &str = "meridian-warning-bin";
 /// Clients accept 8 KiB of metadata, and base64 adds a third.
 const MAX_WARNING_BYTES: usize = 4 << 10;
 
-const NO_POLICY: &str =
-    "all regions get a publish at once; `meridian rollout policy set default` takes it region by region";
+const NO_POLICY: &str = "all regions get a publish immediately; `meridian rollout policy set default` rolls changes out region by region";
 
 pub(super) async fn submit(caller: &Caller, write: Write) -> Result<Receipt, Status> {
     Ok(submit_if_ready(caller, &write).await??)
@@ -110,7 +109,7 @@ pub(super) async fn change_objects(
     let is_now = !request.now_reason.is_empty();
     if is_now && request.now_reason.trim().is_empty() {
         return Err(Status::invalid_argument(
-            "now_reason is blank: say why all regions get the change at once",
+            "now_reason is blank: say why all regions get the change immediately",
         ));
     }
     // Only the names of rules reach the log.

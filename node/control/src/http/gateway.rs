@@ -228,7 +228,7 @@ pub(super) fn http_status(status: &Status) -> (StatusCode, &'static str) {
         (Code::Unauthenticated, _) => (StatusCode::UNAUTHORIZED, TOKEN),
         (Code::PermissionDenied, _) => (StatusCode::FORBIDDEN, TOKEN),
         (Code::NotFound, _) => (StatusCode::NOT_FOUND, "check the name"),
-        (Code::OutOfRange, _) => (StatusCode::PAYLOAD_TOO_LARGE, "send less at once"),
+        (Code::OutOfRange, _) => (StatusCode::PAYLOAD_TOO_LARGE, "send fewer concurrent requests"),
         (Code::InvalidArgument, _) => (StatusCode::BAD_REQUEST, "nothing was changed: correct the request"),
         (Code::FailedPrecondition | Code::Aborted | Code::AlreadyExists, _) | (_, reason::LIMIT_REACHED) => {
             (StatusCode::CONFLICT, "nothing was changed: look at the current state first")

@@ -91,8 +91,8 @@ pub(crate) fn check_breadth(issuer_url: &str, conditions: &[Condition]) -> Resul
         |it: &Condition| public.owners.contains(&it.claim.as_str()) && has_whole_owner(&it.pattern);
     conditions.iter().any(names_owner).then_some(()).ok_or_else(|| {
         format!(
-            "this rule would admit strangers, because any account gets tokens from {issuer_url}: add --claim {}=…, or \
-             another of {}; a `*` may only follow a slash, as in acme/*",
+            "this rule would admit people outside your organisation, because any account gets tokens from \
+             {issuer_url}: add --claim {}=…, or another of {}; a `*` may only follow a slash, as in acme/*",
             public.owners[0],
             public.owners[1..].join(", "),
         )

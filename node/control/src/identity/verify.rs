@@ -68,8 +68,8 @@ impl Issuers {
             return Err(refused("the issuer gave it to another client"));
         }
         let subject = claims.text("sub").filter(|it| (1..=MAX_SUBJECT_BYTES).contains(&it.len()));
-        let subject =
-            subject.ok_or_else(|| refused(format!("its subject lacks 1 to {MAX_SUBJECT_BYTES} bytes")))?;
+        let subject = subject
+            .ok_or_else(|| refused(format!("its subject must have 1 to {MAX_SUBJECT_BYTES} bytes")))?;
         Ok(Identity {
             issuer_name: issuer_name.clone(),
             issuer: issuer.clone(),

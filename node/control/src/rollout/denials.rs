@@ -238,8 +238,10 @@ impl Survey {
                 format!("{} in {} asked {ago} ago", client.address(), self.nodes[client.node].region)
             })?;
             let of = at.as_ref().map(|at| format!(" of {at}")).unwrap_or_default();
-            let seen =
-                format!("denied clients{of} get no change and no stop ({names}); {}", causes(clients)?);
+            let seen = format!(
+                "denied clients{of} get no changes, not even kill switches ({names}); {}",
+                causes(clients)?
+            );
             // The released enum of subjects cannot gain a variant.
             let diagnosis = Diagnosis {
                 subject: "denials".to_owned(),

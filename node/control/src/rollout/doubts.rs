@@ -54,10 +54,10 @@ impl Survey {
             rejection,
             clients("missing", &awaited),
             clients("not counted", &others),
-            nodes("the roster of clients has overflowed on", |roster| {
+            nodes("the client registry has overflowed on", |roster| {
                 roster.is_some_and(|it| it.has_overflowed || it.is_crowded)
             }),
-            nodes("an older program keeps no roster of missing clients on", |roster| roster.is_none()),
+            nodes("an older program does not track missing clients on", |roster| roster.is_none()),
             nodes("some clients may be unknown after the recent start of", |roster| {
                 roster.is_some_and(|it| it.has_forgotten)
             })
@@ -148,7 +148,7 @@ fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection,
         false => format!("`meridian rollback {at}` takes the version back"),
     };
     let action = match is_stop {
-        true => "repair the clients now, or publish a correction that keeps the stop",
+        true => "repair the clients now, or publish a correction that keeps the flag stopped",
         false => "roll back or publish a correction before the next deployment",
     };
     let seen = format!(

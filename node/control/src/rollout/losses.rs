@@ -48,7 +48,7 @@ pub(super) fn awaited(evidence: &Evidence<'_>, groups: &[Group]) -> Option<Strin
             groups.iter().find(|group| is_of(loss, group)).map(|group| group.counts).unwrap_or_default();
         let back = counts.present.saturating_add(counts.awaited);
         let state = if back < needed(loss.clients) {
-            format!("{back} are back; start them again, unless they are gone for good")
+            format!("{back} are back; start them again, unless they are gone permanently")
         } else if counts.settled < needed(loss.clients) && rollout.has_baked(ticks) {
             format!("{} have lived with version {} for long enough", counts.settled, rollout.newest)
         } else {

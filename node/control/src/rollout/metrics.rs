@@ -57,7 +57,7 @@ impl Metrics {
         registry.register_with_unit("longest_hold", help, Unit::Seconds, metrics.longest_hold.clone());
         let help = "Ended rollouts of the cluster, by result and by the signal that reverted them";
         registry.register("ended", help, metrics.ended.clone());
-        let help = "Changes in the cluster that went to all regions at once with --now";
+        let help = "Changes in the cluster that went to all regions immediately with --now";
         registry.register("bypassed", help, metrics.bypassed.clone());
         let help = "Stops and aborts by checks, ramps and alerts, which this node has made as the leader";
         registry.register("interventions", help, metrics.interventions.clone());

@@ -173,8 +173,9 @@ impl<'a> Documents<'a> {
         let (lane, _place) = match &self.sender.author {
             Author::Operator(operator) if self.write.options.mode != Mode::Commit => {
                 let place = self.shared.waiting_dry_runs.take(1, vec![(operator.id(), MAX_WAITING_DRY_RUNS)]);
-                let place =
-                    place.map_err(|_| busy("too many dry runs of this token wait: send fewer at once"))?;
+                let place = place.map_err(|_| {
+                    busy("too many dry runs of this token are waiting: send fewer concurrently")
+                })?;
                 (&self.shared.dry_runs, Some(place))
             }
             Author::Operator(_) | Author::Cluster(_) => (&self.shared.validations, None),

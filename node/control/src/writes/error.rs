@@ -46,7 +46,7 @@ pub(crate) enum WriteError {
     /// The client may try again soon.
     #[error("{0}")]
     Busy(String),
-    #[error("the release left the history meanwhile: try again")]
+    #[error("the version has just been dropped from the history: try again")]
     ReleaseGone,
     #[error("checking the document was interrupted")]
     Interrupted,
@@ -70,7 +70,7 @@ pub(crate) enum OperatorStep {
 /// The leader refuses the write for the state of its environment. The log does not remember this.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Conflict {
-    #[error("nothing is published in {0} yet: name the format of its first release")]
+    #[error("nothing is published in {0} yet: name the format of its first version")]
     NothingPublished(EnvironmentRef),
     /// Ids with their problems. Never empty.
     #[error("{}{} {}", Shown(&.0[0].0), and_more(.0.len() - 1), .0[0].1)]
@@ -86,12 +86,13 @@ pub(crate) enum Conflict {
     )]
     UntestedVersion { at: EnvironmentRef, version: Version },
     #[error(
-        "version {version} of {at} was taken back in its stages by {by}: {reason}; name another version, or use --again"
+        "version {version} of {at} was rolled back during its rollout by {by}: {reason}; name another version, \
+         or use --again"
     )]
     TakenBack { at: EnvironmentRef, version: Version, by: String, reason: String },
     #[error(
-        "{by} has just taken a release of {at} back, in version {version}: look at `meridian history {at}`, and go \
-         further back with --to VERSION"
+        "{by} has just rolled {at} back, in version {version}: look at `meridian history {at}`, and go further \
+         back with --to VERSION"
     )]
     JustTakenBack { at: EnvironmentRef, version: Version, by: String },
     #[error(
@@ -99,7 +100,7 @@ pub(crate) enum Conflict {
          or is no longer kept; name the version that is to come back"
     )]
     NoEarlierDocument(EnvironmentRef),
-    #[error("{0} has no running rollout: `meridian rollback {0}` takes back a version that all regions have")]
+    #[error("{0} has no running rollout: `meridian rollback {0}` undoes a version that all regions have")]
     NoRollout(EnvironmentRef),
     #[error(
         "this environment has keys with targets, which need a document of at most {} objects and {} references, \
@@ -110,7 +111,7 @@ pub(crate) enum Conflict {
     )]
     NoPayloads,
     #[error(
-        "pins are off, so --keep-pins would keep no kill switch: `meridian upgrade finish` turns them on"
+        "pins are off, so --keep-pins would not keep any flag disabled: `meridian upgrade finish` turns them on"
     )]
     PinsOff,
     #[error(
@@ -121,8 +122,8 @@ pub(crate) enum Conflict {
     #[error("{what} needs state version 6: run `meridian upgrade finish`, or {way}")]
     ResumeOff { what: &'static str, way: &'static str },
     #[error(
-        "the queue of {at} {problem}: wait with `meridian rollout wait {at}`, or make room with \
-         `meridian queue remove {at} ID`"
+        "the queue of {at} {problem}: wait with `meridian rollout wait {at}`, or free a place with `meridian \
+         queue remove {at} ID`"
     )]
     QueueFull { at: EnvironmentRef, problem: String },
     #[error(
@@ -181,8 +182,8 @@ impl Correction {
     fn way_out(self, at: &EnvironmentRef) -> String {
         match self {
             Self::BehindRollout => format!(
-                "wait for the running rollout or end it with `meridian rollout abort {at} --reason TEXT`, and resume \
-                 after the mirror's next release"
+                "wait for the running rollout or end it with `meridian rollout abort {at} --reason TEXT`, and \
+                 resume after the mirror's next version"
             ),
             Self::BehindPin => {
                 format!("change the flag at the source once more, or see `meridian pin list {at}`")
@@ -264,7 +265,8 @@ fn ahead_of_queue(id: &str) -> String {
 
 fn untested_object(id: &str) -> String {
     format!(
-        "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions at once",
+        "the running rollout changes {}, so neither all of it nor a changed list in it can go to all regions \
+         immediately",
         Shown(id)
     )
 }
@@ -328,12 +330,12 @@ fn way_out(at: &EnvironmentRef, PinHit { pin, .. }: &PinHit, unheld: Option<&str
             )
         }
         Some(_) => {
-            format!("after this write, {id} could not give the stop's value: keep its format and type")
+            format!("after this write, {id} could not give the kill switch's value: keep its format and type")
         }
         None if pin.stop.is_some() => "the pin mode is strict: write the flag as it is served".to_owned(),
         None => return String::new(),
     };
-    format!("; {problem}, or end the stop with `meridian flag resume {at} {id}`")
+    format!("; {problem}, or end the kill switch with `meridian flag resume {at} {id}`")
 }
 
 fn more_pins(count: usize) -> String {

@@ -231,7 +231,7 @@ async fn untested_changes(attempt: &Attempt<'_>, document: &Document) -> Option<
         + &and_more(ids.len().saturating_sub(SHOWN));
     let text = format!(
         "all regions get the changes of {shown} from the rollout of version {}, which has not finished: \
-             `meridian rollback {at} --to {}` takes them back",
+         `meridian rollback {at} --to {}` undoes them",
         running.version, running.from
     );
     (!ids.is_empty()).then(|| Finding::warning(rule::ROLLOUT_UNTESTED, text))

@@ -90,7 +90,7 @@ fn why_staged(
     let settled_id = settled.counterpart(&id).unwrap_or_else(|| id.clone());
     let why = match (known_safe_value(settled, &settled_id), force(&id, named, served, pins)?) {
         _ if settled.get(&settled_id).is_none() => format!(
-            "only the running rollout has that flag, and `meridian rollout abort {at} --reason TEXT` takes it back"
+            "only the running rollout has that flag, and `meridian rollout abort {at} --reason TEXT` rolls it back"
         ),
         (None, _) => format!("its safe value is not known: a flag declares one in {SAFE_VALUE}"),
         (Some(safe), _) if may_launch_another(settled, &settled_id, &safe) => {
@@ -99,5 +99,5 @@ fn why_staged(
         (Some(safe), Change::Force(stop)) if stop.value.json == safe => return Ok(None),
         (Some(safe), _) => format!("it would not give the safe value {}", Shown(&safe)),
     };
-    Ok(Some(format!("the stop of {} cannot skip the stages, because {why}", Shown(&id))))
+    Ok(Some(format!("the kill switch of {} cannot skip the stages, because {why}", Shown(&id))))
 }

@@ -107,8 +107,8 @@ fn ignore_abort(attempt: &Attempt<'_>, retreat: &Rollout) -> Prepared {
     let mut receipt = Receipt::new(Effect::Unchanged, retreat.newest);
     receipt.revision = attempt.revision;
     receipt.ignored = Some(format!(
-        "version {} only stops flags or moves users toward their safe values, so its rollout goes on: an operator \
-         ends it with `meridian rollout abort {} --reason TEXT`",
+        "version {} only stops flags or moves users toward their safe values, so its rollout continues: you can \
+         end it with `meridian rollout abort {} --reason TEXT`",
         retreat.version, attempt.write.at
     ));
     Prepared { mutation: None, facts: None, receipt }
@@ -120,7 +120,8 @@ fn name_ended_stops(mut prepared: Prepared) -> Prepared {
         prepared.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect == PinEffect::Undone);
     if let (Some(first), Some(Mutation::StepRollout { reason, .. })) = (ended.next(), &mut prepared.mutation)
     {
-        let note = format!("; this ends the stop of {}{}", Shown(&first.pin.id), and_more(ended.count()));
+        let note =
+            format!("; this ends the kill switch of {}{}", Shown(&first.pin.id), and_more(ended.count()));
         reason.truncate(reason.floor_char_boundary(MAX_TEXT_BYTES.saturating_sub(note.len())));
         reason.push_str(&note);
     }

@@ -44,7 +44,7 @@ pub(super) fn of_switch(rollout: &Rollout, newest: Version, directory: &Director
         format!("{} of {} min", baked_s / 60, bake_s / 60)
     };
     let (version, stage, stages) = (rollout.version, rollout.stage(), rollout.policy.stage_count());
-    let verb = if rollout.state == RolloutState::Paused { "stays paused" } else { "goes on" };
+    let verb = if rollout.state == RolloutState::Paused { "stays paused" } else { "continues" };
     let text = format!(
         "the rollout of {version} {verb} with it as {newest}, stage {stage} of {stages}, {baked} baked"
     );

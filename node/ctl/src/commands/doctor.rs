@@ -58,7 +58,7 @@ async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
 
 fn unfinished_upgrade(state_version: u32) -> Message {
     let (subject, seen) = if state_version < PINS_STATE_VERSION {
-        ("pins", "pins are off, so a publish or a rollback can undo a kill switch".to_owned())
+        ("pins", "pins are off, so a publish or a rollback can turn a disabled flag back on".to_owned())
     } else {
         (
             "upgrade",
@@ -88,7 +88,8 @@ fn of_cluster(status: ClusterStatusResponse) -> Diagnoses {
     };
     let problems = status.problems.into_iter();
     let problems = problems.map(|seen| diagnosis(Severity::NeedsHuman, seen, "see `meridian status`"));
-    let seen = format!("node {} is older than this command: it tells no more", status.answered_by);
+    let seen =
+        format!("node {} is older than this command: it reports no further details", status.answered_by);
     let older = diagnosis(Severity::Warning, seen, "upgrade it, or ask another one with --endpoints");
     problems.chain([older]).collect::<Vec<_>>().into()
 }

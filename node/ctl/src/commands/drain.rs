@@ -179,10 +179,10 @@ impl Goal {
         let (what, still, way_back) = match self {
             Goal::Drained => (
                 "safe to stop",
-                "the nodes that have heard of the drain go on with it",
+                "the nodes that have heard of the drain continue with it",
                 ". `meridian undrain` puts them back into service",
             ),
-            Goal::Serving => ("back in service", "the nodes go on coming back", ""),
+            Goal::Serving => ("back in service", "the nodes continue to return to service", ""),
         };
         let request = format!("not {what} in time: {}", missing.join("; "));
         let hint =
@@ -265,8 +265,8 @@ fn silent_region(nodes: Vec<u64>) -> impl View {
     };
     line(progress, |progress, _| {
         format!(
-            "{} marked as drained; the region does not answer, and may still serve clients if it is only cut off. If it \
-             is gone for good, run `meridian member remove {}`",
+            "{} marked as drained; the region does not answer, and may still serve clients if it is only cut \
+             off. If it is gone permanently, run `meridian member remove {}`",
             node_list(&progress.nodes),
             Vec::from_iter(progress.nodes.iter().map(u64::to_string)).join(" ")
         )
@@ -276,9 +276,9 @@ fn silent_region(nodes: Vec<u64>) -> impl View {
 fn progress(goal: Goal, nodes: Vec<u64>, reached: bool) -> impl View {
     let state = match (goal, reached) {
         (Goal::Drained, true) => "drained: safe to stop",
-        (Goal::Drained, false) => "told to drain; not safe to stop until `meridian status` shows drained",
+        (Goal::Drained, false) => "asked to drain; not safe to stop until `meridian status` shows drained",
         (Goal::Serving, true) => "back in service",
-        (Goal::Serving, false) => "told to come back into service",
+        (Goal::Serving, false) => "asked to return to service",
     };
     line(
         Progress { goal, nodes, reached, silent: Vec::new(), needed_for_majority: false },
@@ -298,7 +298,8 @@ mod tests {
         assert_eq!(
             problem.text(),
             "error: not safe to stop in time: node 1 has 2 streams left\n\
-             hint: the nodes that have heard of the drain go on with it: wait for them with the same command, or look with `meridian status`. \
+             hint: the nodes that have heard of the drain continue with it: wait for them with the same \
+             command, or look with `meridian status`. \
              `meridian undrain` puts them back into service"
         );
         assert!(problem.json().contains(r#""code":"not_in_time""#), "{}", problem.json());
@@ -378,7 +379,7 @@ mod tests {
         );
         check(
             &end(Goal::Drained, &[1], false),
-            "node 1 told to drain; not safe to stop until `meridian status` shows drained\n",
+            "node 1 asked to drain; not safe to stop until `meridian status` shows drained\n",
             r#"{"goal":"drained","nodes":[1],"reached":false}"#,
         );
         check(

@@ -83,7 +83,7 @@ pub(crate) async fn run(
     let drill = Uuid::new_v4();
     if let Some(canary) = &args.publish {
         let published = publish_everywhere(client, canary, drill);
-        let late = |_| CommandError::local(format!("a release of {canary} did not reach every node in time"));
+        let late = |_| CommandError::local(format!("a version of {canary} did not reach every node in time"));
         tokio::time::timeout(RECOVERY_TIMEOUT, published).await.map_err(late)??;
     }
     let leases = Leases::new(options, drill, &plan, &status)?;
@@ -165,7 +165,7 @@ async fn environments(client: &Client, args: &DrillOptions) -> Result<Environmen
     if let Some(canary) = &args.publish {
         let newest = history::releases(client, canary, 1).await?.pop();
         if newest.is_some_and(|newest| !newest.message.starts_with(CANARY_PREFIX)) {
-            return Err(CommandError::local(format!("{canary} has a release that no drill published")).hint(
+            return Err(CommandError::local(format!("{canary} has a version that no drill published")).hint(
                 "a drill publishes to an environment of its own: make one with `meridian env create`, and name it",
             ));
         }
@@ -230,7 +230,7 @@ fn confirm(
     }
     if !io::stdin().is_terminal() {
         return Err(CommandError::local("nothing was done: there is no terminal to confirm on")
-            .hint("`--yes` begins at once"));
+            .hint("`--yes` begins immediately"));
     }
     let _ = write!(io::stderr(), "This is done to the live cluster. Begin? [y/N] ");
     let mut answer = String::new();
@@ -305,8 +305,8 @@ impl Run<'_> {
             while let Err(error) = self.client.drain(undrain()).await {
                 if Instant::now() > deadline {
                     return Err(CommandError::from(error).hint(format!(
-                        "the cluster puts {region} back by itself as soon as it can; `meridian status` shows whether it has, \
-                         and `meridian undrain --region {region}` does it"
+                        "the cluster puts {region} back automatically as soon as it can; `meridian status` shows \
+                         whether it has, and `meridian undrain --region {region}` does it"
                     )));
                 }
                 self.output.note(&format!("{region} is not back yet, trying again: {error}"));

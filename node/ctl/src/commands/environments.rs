@@ -110,7 +110,7 @@ pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut d
                 stop.ends_with.map(|version| format!("; it ends with the rollout of version {version}"));
             let end = end.unwrap_or_default();
             format!(
-                "note: {} has a stop ({}): {}{end}{danger}",
+                "note: {} has a stopped flag ({}): {}{end}{danger}",
                 environment.name(),
                 age(now_ms, stop.time_ms),
                 stop.text
@@ -218,7 +218,7 @@ pub struct Selected {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     pub(super) environment: EnvironmentName,
-    /// TYPE/NAME, or a NAME that only one object has
+    /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME
     #[arg(value_name = "ID", required_unless_present = "all")]
     ids: Vec<String>,
     /// All of the environment

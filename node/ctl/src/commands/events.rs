@@ -24,9 +24,9 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(1);
 pub enum EventsCommand {
     /// Show the last 50 events of a project, oldest first
     ///
-    /// Includes changes by operators, accepted and rejected clients, exposures and custom events, from all
-    /// nodes. SDKs send events if their `log_event_url` is /v1/log_event on a node's HTTP listener. Events
-    /// that arrive too fast are only counted: see `meridian events count`.
+    /// Includes changes by users and pipelines, accepted and rejected clients, exposures and custom events, from all
+    /// nodes. SDKs send events if their `log_event_url` is /v1/log_event on a node's HTTP listener. Events that arrive
+    /// too fast are only counted: see `meridian events count`.
     #[command(after_help = examples!(
         "meridian events tail shop",
         "meridian events tail shop --follow",
@@ -97,7 +97,7 @@ async fn tail(client: &Client, project: &str, follow: bool, output: Output) -> R
 
 fn show(message: TailEventsResponse, output: Output) -> Result<(), Exit> {
     if message.skipped > 0 {
-        output.note(&format!("{} more came at once and are only counted", message.skipped));
+        output.note(&format!("{} more arrived too quickly to list and are only counted", message.skipped));
     }
     message.events.into_iter().try_for_each(|event| output.show(&LiveEvent::from(event)))
 }

@@ -144,7 +144,7 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
         }
         output.show(&line(report, |report, _| match &report.outcome {
             InstallOutcome::Applied => match report.difference {
-                Some(reason) => format!("the program may lack version {version}, because {reason}"),
+                Some(reason) => format!("the program may not have version {version}, because {reason}"),
                 None => format!("{name} has version {version}"),
             },
             InstallOutcome::Unchanged => format!("{name} has version {version} already"),

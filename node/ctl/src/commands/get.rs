@@ -34,7 +34,7 @@ pub struct Get {
         conflicts_with_all = ["max_staleness", "at_least_version", "linearizable"]
     )]
     pub version: Option<u64>,
-    /// Print what a key with this target reads. Repeat for a key with several
+    /// Print what a key with this application scope reads. May be repeated
     #[arg(long = "target", value_name = "NAME")]
     pub targets: Vec<String>,
     #[command(flatten)]

@@ -33,7 +33,7 @@ pub enum IssuerCommand {
     Set {
         /// The issuer's name in commands and on the console's button
         name: Name,
-        /// The claim `iss` of its tokens, to the letter
+        /// The claim `iss` of its tokens, exactly as it appears in them
         #[arg(long)]
         url: String,
         /// For people: the id of the client at the issuer. Its secret, if any, is the file NAME.secret in each node's
@@ -80,7 +80,8 @@ pub enum IssuerCommand {
         /// Restrict the tokens to these projects or environments [default: all projects and the cluster itself]
         #[arg(long = "project", value_name = "PROJECT[/ENV],…", value_delimiter = ',', value_parser = names::scope)]
         projects: Vec<String>,
-        /// For a publisher: forbid each way around a policy, a check or a pin, as `operator create` does
+        /// For a publisher: forbid every option that bypasses a policy, a check or overwrite protection, as `operator
+        /// create` does
         #[arg(long)]
         policy_only: bool,
         #[command(flatten)]
@@ -89,7 +90,7 @@ pub enum IssuerCommand {
     /// List the issuers and their rules
     #[command(after_help = examples!("meridian issuer list"))]
     List,
-    /// Remove an issuer with its rules, or one rule. The tokens from them end at once
+    /// Remove an issuer with its rules, or one rule. The tokens that they granted become invalid immediately
     #[command(after_help = examples!("meridian issuer remove company --rule shop-team", "meridian issuer remove github"))]
     Remove {
         /// The issuer's name

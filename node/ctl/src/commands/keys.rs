@@ -48,19 +48,23 @@ pub enum KeyCommand {
         /// A label that identifies the key in lists
         #[arg(long, default_value = "", hide_default_value = true)]
         label: String,
-        /// Bind the key to this application: it reads only its objects and what they refer to. Repeat for up to 8
+        /// Limit the key to this application scope, so that it reads only that application's flags and the segments
+        /// that they use. May be given up to 8 times
         #[arg(long = "target", value_name = "NAME")]
         targets: Vec<String>,
-        /// Its clients get a version first, in the stage @canary of a rollout. Give it to a few instances of a service
+        /// Make a canary key, whose clients get each version first, in the stage @canary of a rollout. Give it to a few
+        /// instances of a service
         #[arg(long, conflicts_with = "job")]
         canary: bool,
-        /// Its clients end by design, so the guards of rollouts do not count them
+        /// Make a key for batch jobs, so that rollout guards do not mistake their exits for crashes
         #[arg(long)]
         job: bool,
-        /// For browsers and phones: it reads no rules, and can only have flags evaluated. Guards do not count it
+        /// Make a key for browsers and phones, which gets evaluated values and never the rules. Rollout guards ignore
+        /// its clients
         #[arg(long, conflicts_with_all = ["canary", "job"])]
         public: bool,
-        /// It reads no release that has been replaced. Use it for a key that stands in a page, and is not --public
+        /// Prevent the key from reading earlier versions. Use this for a key that is embedded in a web page and is not
+        /// --public
         #[arg(long)]
         no_history: bool,
         #[command(flatten)]
@@ -105,7 +109,7 @@ pub enum KeyCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct Import {
-    /// Use this existing secret, to the letter. `--import - < FILE` reads it from a file, where other users cannot see it
+    /// Use this existing secret unchanged. `--import - < FILE` reads it from a file, where other users cannot see it
     #[arg(long, value_name = "SECRET|-", value_parser = secret)]
     pub import: Option<Secret>,
     /// Retry an import whose outcome is unknown: pass the reported id and the same secret
@@ -148,7 +152,7 @@ fn is_client_key(secret: &Secret) -> bool {
 /// `readable` says which rules the key reads.
 fn warn_of_visitors(output: Output, readable: &str) {
     output.note(&format!(
-        "warning: every visitor of your application can read a client key, and download {readable} with it, \
+        "warning: every user of your application can read a client key, and download {readable} with it, \
          including the addresses and ids that they name"
     ));
 }

@@ -58,7 +58,7 @@ pub enum MirrorCommand {
         #[arg(long, value_name = "POLICY")]
         rollout: Option<Name>,
     },
-    /// Copy the source's changes until a signal comes. Needs a publisher
+    /// Copy the source's changes until interrupted. Needs a publisher
     ///
     /// It keeps nothing on disk, and several may run for one environment.
     #[command(after_help = examples!(
@@ -78,19 +78,19 @@ pub enum MirrorCommand {
         /// A file with a table [[mirror]] for each environment. Its keys are `environment` and these options, as in key_file
         #[arg(long, value_name = "FILE", conflicts_with_all = ["environment", "from", "SourceArgs"])]
         config: Option<PathBuf>,
-        /// Look once. Exits with 4 if the document waits or the mirror is paused, with 5 if the document is held or older,
-        /// with 6 if the source refuses the key, and with 7 if it fails
+        /// Poll the source once. Exits with 4 if the document waits or the mirror is paused, with 5 if the document is
+        /// held or older, with 6 if the source refuses the key, and with 7 if it fails
         #[arg(long)]
         once: bool,
     },
-    /// Show the last look of each mirror, and what holds it up
+    /// Show the result of each mirror's last poll, and anything that is blocking it
     #[command(after_help = examples!("meridian mirror status", "meridian mirror status shop/live --output json"))]
     Status {
         /// The environment
         #[arg(value_name = "PROJECT/ENV")]
         environment: Option<EnvironmentName>,
     },
-    /// Take nothing from the source, not even its kill switches
+    /// Stop copying changes from the source, including flags that are turned off there
     #[command(after_help = examples!("meridian mirror pause shop/live --reason 'the vendor serves wrong flags'"))]
     Pause {
         /// The environment
@@ -102,7 +102,7 @@ pub enum MirrorCommand {
         #[command(flatten)]
         retry: Retry,
     },
-    /// End a pause, or let a held or older document pass
+    /// Resume a paused mirror, or accept a document that was held back or is older than the current one
     #[command(
         after_help = examples!("meridian mirror resume shop/live", "meridian mirror resume shop/live --accept removed"),
         mut_arg("accept", |accept| accept.help("Override these checks until the mirror is current. The status names them"))
@@ -151,7 +151,7 @@ pub(crate) async fn run(client: &Client, command: MirrorCommand, output: Output)
         }
         MirrorCommand::Pause { environment, reason, retry } => {
             let after = amend(client, &environment, Amendment::PauseMirror(true), reason, &retry).await?;
-            tell(after, "takes nothing from its source, not even kill switches".to_owned())
+            tell(after, "takes nothing from its source, not even flags that are turned off there".to_owned())
         }
         MirrorCommand::Resume { environment, accepted, retry } => {
             let mut resume = ResumeMirror::default();

@@ -27,22 +27,22 @@ use crate::text::{clean, shell_word};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum ObjectCommand {
-    /// List the gates, configs, flags and other objects of an environment, and who gets what
+    /// List the flags and segments of an environment, and which users get each flag
     #[command(after_help = examples!("meridian flag list shop/live --search 'new flow' --recent", "meridian flag list shop/live --off"))]
     List(list::List),
-    /// Print objects with the version that they are from, as a file for `set`
+    /// Print the JSON of flags, as a file that you can edit and pass to `set`
     #[command(after_help = examples!("meridian object get shop/live checkout > checkout.json"))]
     Get(questions::Get),
-    /// Show what refers to an object, and what it refers to
+    /// Show which flags use a flag or segment, and what it uses itself
     #[command(after_help = examples!("meridian object refs shop/live segment:staff --indirect", "meridian object refs shop/live target/web"))]
     Refs(questions::Refs),
-    /// List the versions that changed an object, newest first
+    /// List the versions that changed a flag, newest first
     #[command(after_help = examples!("meridian flag history shop/live checkout"))]
     History {
         /// The environment
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
-        /// TYPE/NAME, or a NAME that only one object has
+        /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME
         #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
         id: String,
         /// Maximum number of versions
@@ -57,24 +57,26 @@ pub enum ObjectCommand {
     Create(create::Create),
     /// Set the percentage of users that get a flag, or raise it step by step while a check passes
     ///
-    /// With --run it exits with 13 if it has stopped the flag, or if another write has changed it. --wait-for then limits how
-    /// much longer than its bake time a step may take, and has no default. After an interruption, the same command goes on.
+    /// With --run, the command exits with 13 if it has stopped the flag or someone else has changed it. --wait-for then
+    /// limits how far a step may overrun its bake time, and has no default. If the command is interrupted, run it again
+    /// to continue.
     #[command(after_help = examples!(
         "meridian flag ramp shop/live checkout 10",
         "meridian flag ramp shop/live checkout 10 --everyone-else",
         "meridian flag ramp shop/live checkout 1,10,50,100 --bake 30m --run './errors.sh {share}'"
     ))]
     Ramp(ramp::Ramp),
-    /// Compare two environments, or copy objects from one to the other
+    /// Compare two environments, or copy flags from one to the other
     ///
-    /// A copy includes the rules of a flag with their percentages, and brings missing segments along. It keeps the switch and
-    /// the salts of the destination. A new flag arrives off.
+    /// A copy includes the rules of a flag with their percentages, and brings missing segments along. A flag that
+    /// exists in the destination stays on or off as it is there, and keeps its salts, so that users stay in their
+    /// buckets. A new flag arrives turned off.
     #[command(after_help = examples!("meridian flag copy shop/staging shop/live", "meridian flag copy shop/staging shop/live checkout"))]
     Copy(copy::Copy),
-    /// Add, replace or delete the objects in a file, in one release
+    /// Add, replace or delete the flags and segments in a file, as one new version
     ///
-    /// The file is a JSON object with an id for each key; null deletes. If it has a "version", the command exits
-    /// with 4 when one of its objects has changed since.
+    /// The file is a JSON object that maps ids to definitions, where null deletes a flag. If the file has a "version",
+    /// the command exits with 4 when someone has changed one of its flags since that version.
     #[command(after_help = examples!(
         "meridian object set shop/live checkout.json",
         r#"echo '{"config/limits": {"defaultValue": {"mb": 30}}}' | meridian object set shop/live - --merge"#
@@ -83,34 +85,35 @@ pub enum ObjectCommand {
         /// The environment
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
-        /// The objects, or - for stdin
+        /// The file with the definitions, or - for stdin
         #[arg(value_name = "FILE|-")]
         file: String,
         /// Change only the given fields (JSON merge patch, RFC 7396)
         #[arg(long)]
         merge: bool,
-        /// The format of the environment's first release
+        /// The format of the environment's first version
         #[arg(long, value_parser = crate::format::object_parser())]
         format: Option<DocumentFormat>,
         #[command(flatten)]
         terms: change::Terms,
     },
-    /// Switch objects on, whatever was published. To end a stop, use `meridian flag resume`
+    /// Turn flags on. To end a kill switch, use `meridian flag resume`
     #[command(after_help = examples!(
         "meridian flag enable shop/live checkout new_search",
         "meridian flag enable shop/live banner --queue --wait"
     ))]
     Enable(Named),
-    /// Switch objects off. In an incident use `meridian flag stop`, which no later write undoes
+    /// Turn flags off. In an incident use `meridian flag stop` instead, because a later publish cannot undo that
     #[command(after_help = examples!(
         "meridian flag disable shop/live checkout --message 'cart is slow'",
         "meridian flag disable shop/live checkout --now --reason 'INC-812: charges twice'"
     ))]
     Disable(Named),
-    /// Give every user the safe value of these flags, until `meridian flag resume`
+    /// The kill switch: give every user the safe value of these flags, until `meridian flag resume`
     ///
-    /// The safe value is the flag's `meridianSafeValue`, or else false. For other types the leader guesses, and says so.
-    /// Publishes, rollbacks and mirrors pass, and keep the stop. Under a rollout policy, a stop without --now goes by stages.
+    /// The safe value is the flag's `meridianSafeValue`, or false for an on/off flag. For other flags the cluster has
+    /// to guess, and the command warns you. The flag stays stopped through later publishes, rollbacks and mirror
+    /// updates. Under a rollout policy, add --now to skip the stages.
     #[command(after_help = examples!(
         "meridian flag stop shop/live checkout --now --reason 'INC-812: charges twice'",
         "meridian flag stop shop/live maintenance --value true --now --reason INC-813",
@@ -119,27 +122,28 @@ pub enum ObjectCommand {
     Stop {
         #[command(flatten)]
         named: Named,
-        /// The variant or the JSON that every user gets, for a flag whose safe side is another one
+        /// The variant or the JSON that every user gets, instead of the flag's safe value
         #[arg(long)]
         value: Option<String>,
     },
-    /// End the stop of these flags, and serve each as it was last published: on, off or absent
+    /// End the kill switch of these flags, and serve their latest definitions again
     ///
-    /// If a running rollout changes a flag, each region keeps the stop until that rollout reaches it.
+    /// If a running rollout changes a flag, the flag stays stopped in each region until that rollout reaches it.
     #[command(after_help = examples!(
         "meridian flag resume shop/live checkout --dry-run",
-        "meridian flag resume shop/live checkout --now --reason 'INC-812 is mended'"
+        "meridian flag resume shop/live checkout --now --reason 'INC-812 is fixed'"
     ))]
+    #[command(mut_arg("again", |again| again.help("Resume even though a fix for this flag is still queued")))]
     Resume(Named),
-    /// Delete objects that no remaining object refers to
+    /// Delete flags or segments. This is refused if another flag still refers to them
     #[command(after_help = examples!("meridian flag delete shop/live old_banner --dry-run"))]
     Delete(Named),
-    /// Put objects back as an old version has them, and leave all others as they are
+    /// Restore flags as they were in an earlier version, without touching other flags
     #[command(after_help = examples!("meridian object rollback shop/live checkout --to 41"))]
     Rollback {
         #[command(flatten)]
         named: Named,
-        /// The old version. An object that it lacks is deleted
+        /// The version to restore. A flag that did not exist in that version is deleted
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
         to: u64,
     },
@@ -150,7 +154,7 @@ pub struct Named {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     environment: EnvironmentName,
-    /// TYPE/NAME, or a NAME that only one object has
+    /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME
     #[arg(value_name = "ID", required = true)]
     ids: Vec<String>,
     #[command(flatten)]

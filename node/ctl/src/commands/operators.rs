@@ -27,7 +27,7 @@ const LIFETIME: &str = "Lifetime, e.g. 90d, 10w [default: that of your own token
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum OperatorCommand {
-    /// Create an operator and print the token once on stdout. The cluster stores only a hash
+    /// Create a token for a person or a pipeline, and print it once on stdout. The cluster stores only a hash
     ///
     /// The new token cannot exceed your own in role, scope or lifetime.
     #[command(after_help = examples!(
@@ -37,9 +37,9 @@ pub enum OperatorCommand {
     ))]
     #[command(mut_arg("expires", |flag| flag.help(LIFETIME)))]
     Create {
-        /// The operator's name in the audit log
+        /// The name of the person or pipeline, as the audit log will show it
         name: String,
-        /// The operator's role
+        /// The token's role
         #[arg(long, value_enum)]
         role: Role,
         /// Restrict the token to these projects or environments [default: all projects and the cluster itself]
@@ -49,13 +49,13 @@ pub enum OperatorCommand {
         /// `pin remove`
         #[arg(long)]
         policy_only: bool,
-        /// The token keeps its end through a rotation, and the tokens that it creates end with it
+        /// Keep the expiry date when the token is rotated, and let the tokens that it creates expire with it
         #[arg(long)]
         not_renewable: bool,
         #[command(flatten)]
         validity: Validity,
     },
-    /// List operators, without their tokens
+    /// List the tokens, without their secrets
     ///
     /// LAST USED is the newest use that a member recorded. Uses at edges are not included.
     #[command(after_help = examples!("meridian operator list", "meridian operator list --project shop"))]
@@ -91,7 +91,7 @@ pub enum OperatorCommand {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Role {
-    /// Read configs, releases and status
+    /// Read configs, their history and the status
     Reader,
     /// Also publish and roll back
     Publisher,

@@ -43,7 +43,7 @@ pub enum PinCommand {
         #[command(flatten)]
         retry: Retry,
     },
-    /// Choose whether pins stop a publish or a rollback, or only warn. Needs an admin
+    /// Choose whether pins block a publish or a rollback, or only warn. Needs an admin
     #[command(after_help = examples!("meridian pin mode strict shop/live", "meridian pin mode warn --all"))]
     Mode {
         /// What a pin does to a write that would undo its change
@@ -65,9 +65,9 @@ pub enum PinCommand {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
 #[serde(rename_all = "snake_case")]
 pub enum Mode {
-    /// Each pin stops it
+    /// Every pin blocks it
     Strict,
-    /// Another operator's emergency change stops it, and other pins warn
+    /// Someone else's emergency change blocks it, and other pins warn
     Default,
     /// Pins only warn
     Warn,

@@ -43,8 +43,8 @@ pub enum PlacementCommand {
 
     /// Set the preferred regions for the leader, and whether lost voters are replaced
     ///
-    /// Omitted settings keep their values. The change is refused if another operator changes the placement at
-    /// the same time.
+    /// Omitted settings keep their values. The change is refused if someone else changes the placement at the same
+    /// time.
     #[command(after_help = examples!(
         "meridian placement set us-east,eu-west,ap-south",
         "meridian placement set us-east,eu-west,ap-south,sa-east --force",
@@ -91,7 +91,7 @@ pub(crate) async fn leader(client: &Client, command: LeaderCommand, output: Outp
     let nodes = client.cluster_status().await?.nodes;
     let leader = find_leader(&nodes).ok_or_else(|| {
         CommandError::new(Kind::Unhealthy, "no node leads, as far as the node that answered knows")
-            .hint("`meridian status` says which voters answer; reads go on meanwhile, changes wait")
+            .hint("`meridian status` says which voters answer; meanwhile reads continue and changes wait")
     })?;
     output.show(&leading(leader.clone()))
 }
@@ -136,12 +136,13 @@ async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Plac
         Error::Refused { reason, .. } if reason == reason::UNKNOWN_REGION => {
             CommandError::from(error).hint(format!("check the spelling; for a new region, run `{forced}`"))
         }
-        Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED => CommandError::from(error)
-            .hint("or run `meridian placement set --anywhere`, let the node join, and set the placement again"),
+        Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED => CommandError::from(error).hint(
+            "or run `meridian placement set --anywhere`, let the node join, and set the placement again",
+        ),
         Error::Unknown { request_id, .. } => {
             let hint = format!(
-                "it may have been set: `meridian placement show` tells what is in force, `meridian outcome {request_id}` \
-                 what became of this request"
+                "it may have been set: `meridian placement show` shows what is in force, `meridian outcome \
+                 {request_id}` what became of this request"
             );
             CommandError::from(error).hint(hint)
         }

@@ -55,7 +55,7 @@ pub enum ProjectCommand {
         #[command(flatten)]
         retry: Retry,
     },
-    /// Drop a deleted project and its environments for good, and free its name
+    /// Permanently remove a deleted project and its environments, and free its name
     #[command(after_help = examples!("meridian project purge shop"))]
     Purge {
         /// The project's name
@@ -82,10 +82,11 @@ pub enum EnvCommand {
         /// The environment's name
         #[arg(value_name = "PROJECT/ENV")]
         environment: EnvironmentName,
-        /// Take documents of up to 25 MB instead of 4.19 MB. Statsig's and flagd's SDKs stop updating over gRPC above 4 MiB
+        /// Accept documents of up to 25 MB instead of 4.19 MB. Statsig's and flagd's SDKs stop updating over gRPC above
+        /// 4 MiB
         #[arg(long, value_name = "on|off", hide_possible_values = true)]
         large_documents: Option<OnOff>,
-        /// Keep only the newest N releases, from 2 to 1000. The older ones are dropped at once, and for good
+        /// Keep only the newest N versions, from 2 to 1000. Older ones are removed immediately and permanently
         #[arg(long, value_name = "N", conflicts_with = "large_documents")]
         keep_releases: Option<u32>,
         #[command(flatten)]
@@ -97,9 +98,9 @@ pub enum EnvCommand {
         /// Only those of this project
         project: Option<Name>,
     },
-    /// Delete an environment with its releases, keys and lists. It can be undeleted for seven days
+    /// Delete an environment with its versions, keys and lists. You can undelete it for seven days
     ///
-    /// It is refused during a rollout, while streams are open, and if a key was used within a day.
+    /// The deletion is refused during a rollout, while streams are open, and if a key was used within a day.
     #[command(after_help = examples!("meridian env delete shop/old", "meridian env delete shop/old --force --reason 'the shop is closed'"))]
     Delete {
         /// The environment's name
@@ -111,7 +112,7 @@ pub enum EnvCommand {
         #[command(flatten)]
         args: DeleteArgs,
     },
-    /// Bring back a deleted environment with its releases, keys and lists
+    /// Bring back a deleted environment with its versions, keys and lists
     #[command(after_help = examples!("meridian env undelete shop/old"))]
     Undelete {
         /// The environment's name
@@ -120,7 +121,7 @@ pub enum EnvCommand {
         #[command(flatten)]
         retry: Retry,
     },
-    /// Drop a deleted environment for good, and free its name
+    /// Permanently remove a deleted environment, and free its name
     #[command(after_help = examples!("meridian env purge shop/old"))]
     Purge {
         /// The environment's name
@@ -319,7 +320,7 @@ impl Settings {
     fn history(&self) -> String {
         let Self { project, environment, keep_releases, .. } = self;
         format!(
-            "{project}/{environment} keeps its newest {keep_releases} releases, and older ones are gone for good"
+            "{project}/{environment} keeps its newest {keep_releases} versions, and older ones are gone permanently"
         )
     }
 }

@@ -29,7 +29,8 @@ use crate::{findings, input};
 /// What `--keep-pins` does.
 const KEEPS: &str = "leaves what is pinned as it is";
 
-const NO_POLICY_HINT: &str = "hint: all regions get a publish at once; `meridian rollout policy set default` takes it region by region";
+const NO_POLICY_HINT: &str = "hint: all regions get a publish immediately; `meridian rollout policy set default` \
+    rolls changes out region by region";
 
 #[derive(Clone, Debug, Args)]
 pub struct Publish {
@@ -42,8 +43,8 @@ pub struct Publish {
     /// The document's format, which selects its validation rules
     #[arg(long, value_parser = crate::format::parser())]
     pub format: DocumentFormat,
-    /// Require this to be the newest version; 0 requires an empty environment. Pins up to this version do not stop
-    /// the publish
+    /// Require this to be the newest version; 0 requires an empty environment. Pins up to this version do not block the
+    /// publish
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
@@ -53,10 +54,12 @@ pub struct Publish {
     pub overrides: Overrides,
     #[command(flatten)]
     pub pins: PinArgs,
-    /// Follow this rollout policy instead of the environment's. A publisher needs --reason if it asks less
+    /// Follow this rollout policy instead of the environment's. A publisher needs --reason if that policy is less
+    /// strict
     #[arg(long, value_name = "POLICY", value_parser = staged_policy)]
     pub rollout: Option<Name>,
-    /// Emergency: publish to all regions at once, and end a running rollout. Needs --reason
+    /// For emergencies: skip the stages and publish to all regions immediately. This ends a running rollout, and
+    /// requires --reason
     #[arg(long, requires = "reason", conflicts_with = "rollout")]
     pub now: bool,
     /// Abort a running rollout first
@@ -82,11 +85,11 @@ pub struct Rollback {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
-    /// The version to restore [default: the newest that differs from the current document and was not rolled
-    /// back. Stops stay in force, so a version that differs only by a stop is skipped]
+    /// The version to restore [default: the newest that differs from the current document and was not rolled back.
+    /// Stopped flags stay stopped, so a version that only stopped a flag is skipped]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub to: Option<u64>,
-    /// Require this to be the newest version. Pins up to this version do not stop the rollback
+    /// Require this to be the newest version. Pins up to this version do not block the rollback
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
@@ -109,10 +112,10 @@ pub struct Rollback {
 pub struct Overrides {
     #[command(flatten)]
     pub accepted: Accepted,
-    /// Allow what a rollback, an abort or a revert took away, and a resume ahead of a correction
+    /// Publish this change even though it was rolled back earlier
     #[arg(long)]
     pub again: bool,
-    /// Why a check or the rollout policy is overridden, for the audit log
+    /// Your reason for overriding a check or the rollout policy, which is recorded in the audit log
     #[arg(long, value_name = "TEXT", value_parser = flags::reason)]
     pub reason: Option<String>,
 }
@@ -130,8 +133,8 @@ impl Overrides {
 
 #[derive(Clone, Debug, Args)]
 pub struct Accepted {
-    /// Allow changes that are refused by default, each named by the last part of its rule. A refusal names what is
-    /// needed. The checks of a rollout policy also need --reason
+    /// Allow a change that a safety check has refused. The refusal says which value to pass here. Under a rollout
+    /// policy, also give --reason
     #[arg(long, value_name = "WHAT", value_delimiter = ',', value_parser = accept_parser())]
     pub accept: Vec<Accept>,
 }
@@ -145,7 +148,7 @@ fn accept_parser() -> impl TypedValueParser<Value = Accept> {
 
 fn staged_policy(text: &str) -> Result<Name, String> {
     match text {
-        "now" => Err("all regions at once needs a reason: use --now --reason TEXT".to_owned()),
+        "now" => Err("skipping the stages needs a reason: use --now --reason TEXT".to_owned()),
         name => name.parse::<Name>().map_err(|error| error.to_string()),
     }
 }
@@ -209,7 +212,7 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
     let keeps = if to.is_some() {
         KEEPS
     } else {
-        "leaves what is pinned as it is, and goes one release further back"
+        "leaves what is pinned as it is, and goes one version further back"
     };
     let response = write::send(client, request, keeps).await?;
     let kind = if dry_run { ChangeKind::RollbackDryRun } else { ChangeKind::Rollback };

@@ -28,7 +28,7 @@ pub enum QueueCommand {
         #[arg(value_name = "PROJECT/ENV")]
         environment: Option<EnvironmentName>,
     },
-    /// Drop each queued change that has one of these objects
+    /// Remove the queued changes of these flags
     #[command(after_help = examples!("meridian queue remove shop/live banner", "meridian queue remove shop/live --all"))]
     Remove {
         #[command(flatten)]
@@ -39,7 +39,7 @@ pub enum QueueCommand {
         #[command(flatten)]
         retry: Retry,
     },
-    /// Let paused changes go on
+    /// Resume the changes that are paused
     ///
     /// A change is paused if the rollout that it waited for did not finish, or if the cluster was restored.
     #[command(after_help = examples!("meridian queue resume shop/live"))]
@@ -74,7 +74,7 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
             let after =
                 amend(client, &environment, Amendment::ResumeQueue(true), or_empty(reason), &retry).await?;
             output.show(&line(after, |it, _| {
-                format!("the queue of {} goes on, with {}", it.name(), counted(it.queued_count, "change"))
+                format!("the queue of {} continues, with {}", it.name(), counted(it.queued_count, "change"))
             }))
         }
     }
@@ -89,8 +89,8 @@ pub(super) async fn note_if_paused(client: &Client, at: &EnvironmentName, output
         const MAX_NAMED: usize = 3;
         let more = if paused.len() > MAX_NAMED { "; …" } else { "" };
         output.note(&format!(
-            "the queue is paused with {} ({}{more}): `meridian queue list {at}` shows it, and `meridian queue resume {at}` \
-             lets it go on",
+            "the queue is paused with {} ({}{more}): `meridian queue list {at}` shows it, and `meridian queue \
+             resume {at}` lets it continue",
             counted(paused.len(), "change"),
             clean(&paused[..paused.len().min(MAX_NAMED)].join("; "))
         ));

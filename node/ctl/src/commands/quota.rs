@@ -119,7 +119,7 @@ struct Defaults {
 }
 
 pub(super) fn describe(Quota { requests_per_second, burst }: Quota) -> String {
-    format!("{requests_per_second} requests a second, {burst} at once, on each node")
+    format!("{requests_per_second} requests a second, bursts of {burst}, on each node")
 }
 
 impl From<admin::Limit> for QuotaOverride {
@@ -177,7 +177,7 @@ impl View for Quotas {
             ("REQUESTS/S", |(_, quota), _| {
                 quota.map_or("no limit".into(), |quota| quota.requests_per_second.to_string())
             }),
-            ("AT ONCE", |(_, quota), _| quota.map_or("-".into(), |quota| quota.burst.to_string())),
+            ("BURST", |(_, quota), _| quota.map_or("-".into(), |quota| quota.burst.to_string())),
         ];
         let mut rows: Vec<_> = self.limits.iter().map(|limit| (limit.subject(), limit.quota)).collect();
         rows.push(("any other project".into(), self.common.project));
@@ -242,7 +242,7 @@ mod tests {
     fn quota_change_matches_golden() {
         check(
             &QuotaOverride::from(of_shop()),
-            "project shop: 500 requests a second, 1000 at once, on each node\n",
+            "project shop: 500 requests a second, bursts of 1000, on each node\n",
             r#"{"project":"shop","key":null,"environment":null,"quota":{"requests_per_second":500.0,"burst":1000}}"#,
         );
         check(

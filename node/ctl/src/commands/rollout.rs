@@ -55,9 +55,10 @@ pub enum RolloutCommand {
     },
     /// Run a required check until the last rollout of an environment has ended
     ///
-    /// Exit code 0 of a run that began after the bake time passes the stage. Exit code 1 aborts the rollout, with the
-    /// last line of the output as the reason. Anything else records nothing, so the stage waits. So does exit code 1 for a
-    /// rollout that only stops flags or moves users toward their safe values. Exits as `wait` does.
+    /// Your script passes the stage by exiting with 0 in a run that began after the bake time. Exit code 1 aborts the
+    /// rollout, with the script's last line as the reason. Any other code leaves the stage waiting. A mitigation, which
+    /// only stops flags or moves users toward their safe values, is not aborted and waits instead. This command has the
+    /// same exit codes as `rollout wait`.
     #[command(after_help = examples!("meridian rollout check shop/live errors --run './error-rate.sh {regions}' --every 30s"))]
     Check(check::CheckArgs),
     /// Begin the next stage now, even if the rollout is held or paused

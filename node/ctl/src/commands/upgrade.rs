@@ -11,7 +11,8 @@ use crate::view::line;
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum UpgradeCommand {
-    /// Raise the cluster's state version, which turns on pins and stops that stay. Older programs cannot run the cluster afterwards
+    /// Raise the cluster's state version, which enables the features of the new release. Older releases cannot run the
+    /// cluster afterwards
     ///
     /// Run it when all nodes and edges are upgraded. It needs an admin, and is safe to repeat.
     #[command(after_help = examples!("meridian upgrade finish"))]
@@ -37,8 +38,8 @@ pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output
     let raised = finished.state_version_before + 1..=finished.state_version;
     if raised.contains(&PINS_STATE_VERSION) {
         output.note(
-            "warning: earlier kill switches have no pin: repeat `meridian flag stop ENV FLAG --now --reason TEXT` \
-             for each that must stay off",
+            "warning: flags that were turned off earlier have no overwrite protection: repeat `meridian flag \
+             stop ENV FLAG --now --reason TEXT` for each that must stay off",
         );
     } else if raised.contains(&STOPS_STATE_VERSION) {
         output.note(

@@ -22,10 +22,10 @@ pub(super) const POLICY_ONLY_HINT: &str = "a policy-only token cannot undo a pin
 
 #[derive(Clone, Debug, Args)]
 pub struct PinArgs {
-    /// Undo the pinned change of this object, such as a kill switch. May be repeated
+    /// Overwrite the protected change of this flag, such as a kill switch. May be repeated
     #[arg(long, value_name = "ID")]
     pub over: Vec<String>,
-    /// Leave each pinned switch or object as it is now, and write the rest
+    /// Leave all protected flags as they are now, and publish the rest
     #[arg(long)]
     pub keep_pins: bool,
 }
@@ -106,14 +106,14 @@ fn with_pin_hint(error: Error, keep: &str) -> CommandError {
     let hint = match ids.len() {
         0 => return error.into(),
         _ if reason == reason::REVERTED_BEFORE && keep.is_empty() => {
-            "to serve again what was taken back, add: --again".to_owned()
+            "to publish what was rolled back, add: --again".to_owned()
         }
         _ if reason == reason::REVERTED_BEFORE => {
-            "--keep-pins leaves out what was taken back; to serve it again, add: --again".to_owned()
+            "--keep-pins leaves out what was rolled back; to serve it again, add: --again".to_owned()
         }
         1..=MAX_IDS_IN_HINT => {
             let over = String::from_iter(ids.iter().map(|id| format!(" --over {}", shell_word(id))));
-            format!("{keep}to undo the pinned change and any stop of its object, add:{over}")
+            format!("{keep}to undo the pinned change and any kill switch on it, add:{over}")
         }
         _ => format!(
             "{keep}to undo the pinned changes and stops, add --over ID for each object, or end the pins with \

@@ -29,7 +29,7 @@ pub(super) enum Flaw {
     UnknownOperator(Box<str>),
     #[error("the evaluator {0} does not exist")]
     UnknownEvaluator(Box<str>),
-    #[error("the object with {0} has several members: give each operator an object of its own")]
+    #[error("the object with {0} has several fields: give each operator an object of its own")]
     SeveralMembers(Box<str>),
     #[error("its evaluators form a cycle, or nest over {MAX_LEVELS} levels")]
     TooDeep,

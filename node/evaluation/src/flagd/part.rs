@@ -187,7 +187,7 @@ impl Part {
         }
         // The provider for Node does not hash UTF-8.
         if hashes_non_ascii && hashings.contains(&Hashing::Text) {
-            return Err(Unknown::disagreement("about shares for ids and flag names outside of ASCII"));
+            return Err(Unknown::disagreement("about percentages for ids and flag names outside of ASCII"));
         }
         let mut run = |hashing| {
             let result = user.engine.value(&self.rule, &self.key, hashing, user.meter);
@@ -196,7 +196,8 @@ impl Part {
         let result = run(hashings[0])?;
         match hashings.get(1).copied().map(run).transpose()? {
             Some(other) if other != result => Err(Unknown::disagreement(format_args!(
-                "about this user's share: the provider for Node finds {}, and that for Python {}. Set metadata.{} to \"text\" for Node or \"cbor\" for Python",
+                "about this user's bucket: the provider for Node finds {}, and that for Python {}. Set \
+                 metadata.{} to \"text\" for Node or \"cbor\" for Python",
                 short(&result.to_string()),
                 short(&other.to_string()),
                 Hashing::MEMBER,

@@ -91,7 +91,7 @@ impl Chain {
         });
         let first: Result<_, Failure> = results.next().expect("providers hash in at least one way");
         if results.any(|other| other != first) {
-            return Err(Unknown::disagreement("about the shares of this flag"));
+            return Err(Unknown::disagreement("about the percentages of this flag"));
         }
         match first {
             Ok((Some((name, value)), _)) => {
@@ -196,7 +196,7 @@ impl Link {
             Some(_) if result.is_null() => verdict.share(false, &part.describe(user.typed)),
             Some(shares) => verdict.share(
                 shares.contains(&name),
-                &format!("this user is in the share that gets {}", short(&name)),
+                &format!("this user is in the percentage that gets {}", short(&name)),
             ),
         };
         Ok(verdict.without_id(part.missing_id(user.typed)))

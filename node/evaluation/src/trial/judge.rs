@@ -105,10 +105,10 @@ impl Resolution {
         let number = outcomes.len();
         let because = match outcomes.last() {
             Some(RuleOutcome { missing_id: Some(id), .. }) => {
-                format!("the share of rule {number} goes by {id}, which is not given")
+                format!("the percentage of rule {number} goes by {id}, which is not given")
             }
             Some(RuleOutcome { result: Applies::OutsideShare, .. }) => {
-                format!("this user is outside of the share of rule {number}")
+                format!("this user is outside of the percentage of rule {number}")
             }
             _ => format!("rule {number} applies"),
         };
@@ -206,7 +206,7 @@ impl RuleOutcome {
     }
 
     pub(crate) fn empty_share(self) -> Self {
-        self.share(false, "the share is 0 %")
+        self.share(false, "the percentage is 0 %")
     }
 }
 

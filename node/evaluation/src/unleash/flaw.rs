@@ -66,7 +66,8 @@ impl Flaw {
 
     pub(super) fn of_strategy(strategy: &Strategy) -> Self {
         let name = Quoted(&strategy.name);
-        let cause = format!("that engine cannot read the parameters of {name}: give a share from 0 to 100");
+        let cause =
+            format!("that engine cannot read the parameters of {name}: give a percentage from 0 to 100");
         Self::new(".parameters", cause)
     }
 

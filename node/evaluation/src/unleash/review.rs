@@ -65,7 +65,7 @@ impl Known {
 fn lost_parent(feature: &Needs, lost: &HashSet<&str>) -> Option<Finding> {
     let (index, parent) =
         feature.parents.iter().enumerate().find(|(_, name)| lost.contains(name.as_str()))?;
-    let cause = format!("its parent {} is off for them: mend that feature", short(parent));
+    let cause = format!("its parent {} is off for them: fix that feature", short(parent));
     let flaw = Flaw { place: format!(".dependencies[{index}]"), cause };
     Some(Finding { flaw, segment: None, effect: Effect::LosesParent })
 }

@@ -277,8 +277,9 @@ impl Walk<'_> {
 
     fn share(&self, share: &Share<'_>, verdict: RuleOutcome) -> Result<RuleOutcome, Unknown> {
         let percent = share.percent.parse::<u32>().ok().filter(|percent| *percent <= 100);
-        let percent = percent
-            .ok_or_else(|| Unknown::disagreement("about a share that is not a whole number up to 100"))?;
+        let percent = percent.ok_or_else(|| {
+            Unknown::disagreement("about a percentage that is not a whole number up to 100")
+        })?;
         let may_be_random = ["", "default", "random"].contains(&share.stickiness);
         let id = self.id(share.stickiness);
         match percent {
@@ -357,7 +358,7 @@ fn hashable(stickiness: &str, group: &str, id: Option<String>) -> Result<String,
         _ if group.is_empty() => Err(Unknown::disagreement("about a strategy without a groupId")),
         // The SDK for Node does not hash UTF-8.
         (Some(id), _) if !id.is_ascii() || !group.is_ascii() => {
-            Err(Unknown::disagreement("about shares for ids and groups outside of ASCII"))
+            Err(Unknown::disagreement("about percentages for ids and groups outside of ASCII"))
         }
         (Some(id), _) => Ok(id),
     }

@@ -164,7 +164,7 @@ fn flagd_rules_that_do_not_compile_or_that_multiply_have_a_fault() {
             Some("for each user who reaches it"),
         ),
         (json!({"sounds_like": []}), Some("the operator \"sounds_like\"")),
-        (json!({"!": true, "!!": true}), Some("several members")),
+        (json!({"!": true, "!!": true}), Some("several fields")),
         (json!({"$ref": "absent"}), Some("the evaluator \"absent\" does not exist")),
     ] {
         let expected = expected.map(|part| ("$.flags.f.targeting", part));

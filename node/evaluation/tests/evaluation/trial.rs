@@ -89,11 +89,11 @@ fn trial_explains_each_rule_and_names_what_no_rule_reads() {
     let user = json!({"id": "u-17", "country": "de", "ip": "192.0.2.1", "email": "", "contry": "DE"});
     let trial = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap();
     let expected = "\
-This user gets off, because this user is outside of the share of rule 2.
+This user gets off, because this user is outside of the percentage of rule 2.
   1  If the user is in segment staff, the user gets on.
      no: the user is not in segment staff
   2  If country is DE, 10 % get on, and the other 90 % get off.
-     outside of the share: country is \"de\"; this user is at 97.52 of 100
+     outside of the percentage: country is \"de\"; this user is at 97.52 of 100
   3  If age is at least 18, the user gets on.
      not reached: an earlier rule decides
 No rule reads contry. The rules read userID, age, country, email.
@@ -349,6 +349,6 @@ fn share_names_the_id_that_is_missing() {
     ] {
         let shown = attempt(format, &document, id, &json!({})).unwrap().to_string();
         assert!(shown.contains("needs an id") && shown.contains(missing), "{shown}");
-        assert!(!shown.contains("outside of the share"), "{shown}");
+        assert!(!shown.contains("outside of the percentage"), "{shown}");
     }
 }

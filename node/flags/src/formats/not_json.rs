@@ -37,7 +37,7 @@ pub(super) fn explain(text: &str, error: &serde_json::Error) -> String {
         return format!("the file is {kind}");
     }
     if error.is_eof() {
-        return format!("the file ends too early, so it is cut off or lacks a bracket: {error}");
+        return format!("the file ends too early, so it is cut off or is missing a bracket: {error}");
     }
     // The column counts bytes from 1, and points at the byte that the parser refused.
     let line = text.split('\n').nth(error.line().saturating_sub(1)).unwrap_or_default();

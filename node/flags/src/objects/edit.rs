@@ -202,7 +202,7 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
             let rest = Node::of(new.as_deref().unwrap_or_default());
             let members = rest.members();
             if rest.kind() != Kind::Object || members.iter().any(|(key, _)| !is_rest(format, key)) {
-                return impossible("it is a JSON object with the top-level members that hold no objects");
+                return impossible("it is a JSON object with the top-level fields that hold no objects");
             }
             // Of two entries with one key, the later one counts.
             top_level.extend(

@@ -37,7 +37,8 @@ pub(crate) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
         for (position, (name, flag)) in findings.until_cancelled(entries(flags, None)).enumerate() {
             let Some(Err(choices)) = chosen(*of_type, flag) else { continue };
             let path = if flags.kind() == Kind::Array { path.index(position) } else { path.key(&name) };
-            let text = format_args!("the flag cannot give this value, so a stop ignores it: name {choices}");
+            let text =
+                format_args!("the flag cannot give this value, so `flag stop` ignores it: name {choices}");
             findings.warning(rule::STOP_SAFE_VALUE, &path.key(SAFE_VALUE), text);
         }
     }
@@ -54,7 +55,7 @@ pub fn removed_safe_values(old: &Index, new: &Index) -> Option<Finding> {
     let first = Shown(&removed.next()?.id);
     let others = Some(removed.count()).filter(|more| *more > 0).map(|more| format!(" and of {more} more"));
     let text = format!(
-        "this removes the {SAFE_VALUE} of {first}{}, so a stop may give another value: put that member back",
+        "this removes the {SAFE_VALUE} of {first}{}, so `flag stop` may give another value: put that field back",
         others.unwrap_or_default()
     );
     Some(Finding::warning(rule::STOP_SAFE_VALUE, text))

@@ -274,9 +274,12 @@ impl Check<'_> {
             if pair.keeps_result() {
                 continue;
             } else if !(0.0..=100.0).contains(&part.share) {
-                self.refuse(format!("{path}.share"), "a share is from 0 to 100 %");
+                self.refuse(format!("{path}.share"), "a percentage is from 0 to 100 %");
             } else if (steps - steps.round()).abs() > 1e-6 {
-                self.refuse(format!("{path}.share"), format!("a share has steps of {step} % in this format"));
+                self.refuse(
+                    format!("{path}.share"),
+                    format!("a percentage has steps of {step} % in this format"),
+                );
             }
         }
         if self.problems.len() > problems {
@@ -285,7 +288,7 @@ impl Check<'_> {
         if !rule.also.is_empty() && !self.grammar.abilities.splits {
             self.refuse(format!("{path}.also"), "a rule gives one variant in this format");
         } else if rule.rest() < 0.0 && !pair.keeps_result() {
-            let text = format!("the shares add up to {} %: lower them to 100 %", 100.0 - rule.rest());
+            let text = format!("the percentages add up to {} %: lower them to 100 %", 100.0 - rule.rest());
             self.refuse(format!("{path}.share"), text);
         } else if rule.rest() > 0.0 && self.new.otherwise.is_none() && self.grammar.abilities.names_variants {
             self.refuse("otherwise", format!("choose what the other {} % of a rule get", rule.rest()));
@@ -296,7 +299,7 @@ impl Check<'_> {
         if let Some(why) = not_json(text.as_bytes()) {
             self.refuse(path, why);
         } else if Node::of(text).kind() != json::Kind::Object || Node::of(text).is_empty() {
-            self.refuse(path, "write a JSON object with members");
+            self.refuse(path, "write a JSON object with fields");
         }
     }
 

@@ -76,7 +76,7 @@ pub fn copy(from: &Index, to: &Index, ids: &[Id]) -> Result<Copied, Refused> {
     for id in ids.iter().filter(|id| to.get(id).is_none()) {
         if let Some(owner) = from.owner(id).filter(|owner| owner != id) {
             return refuse(format!(
-                "the destination lacks {}: add it there by an edit of {}",
+                "the destination does not have {}: add it there by an edit of {}",
                 Shown(id),
                 Shown(&owner)
             ));
@@ -100,7 +100,9 @@ pub fn copy(from: &Index, to: &Index, ids: &[Id]) -> Result<Copied, Refused> {
                 None if is_segment() => wanted.push(needed),
                 None => {
                     let (id, needed) = (Shown(id), Shown(needed));
-                    return refuse(format!("{id} needs {needed}, which the destination lacks: copy both"));
+                    return refuse(format!(
+                        "{id} needs {needed}, which the destination does not have: copy both"
+                    ));
                 }
             }
         }
@@ -149,8 +151,8 @@ pub fn with_booleans_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, Refu
     let present = Node::of(to.get(id).map_or("null", |object| to.source(object)));
     with_booleans(present, Node::checked(&json), "enabled", 0).map(Bytes::from).map_err(|name| {
         let text = format!(
-            "the destination lacks the switch or setting {} in {}, which is true in the source: first add it there with \
-             the value that you want, or copy each true and false with `meridian flag copy --on`",
+            "the destination does not have the switch or setting {} in {}, which is true in the source: first \
+             add it there with the value that you want, or copy each true and false with `meridian flag copy --on`",
             Shown(&name),
             Shown(id)
         );

@@ -192,7 +192,7 @@ impl<'a> Words<'a> {
             let rest = match rule.rest() {
                 0.0 => String::new(),
                 rest if self.grammar.abilities.falls_through => {
-                    format!(", and the other {rest} % go on to what follows")
+                    format!(", and the other {rest} % continue to what follows")
                 }
                 rest => {
                     format!(", and the other {rest} % get {}", self.label(self.flag.otherwise.as_deref()))

@@ -89,7 +89,10 @@ fn copy_keeps_a_stop_and_does_not_bring_one() {
 fn copy_that_needs_another_flag_is_refused() {
     let from = unleash(json!({"dependencies": [{"feature": "parent"}]}));
     let refused = rules::copy(&from, &Index::empty(Format::Unleash), &["feature/f".into()]).unwrap_err();
-    assert_eq!(refused.to_string(), "feature/f needs feature/parent, which the destination lacks: copy both");
+    assert_eq!(
+        refused.to_string(),
+        "feature/f needs feature/parent, which the destination does not have: copy both"
+    );
 }
 
 #[test]

@@ -12,7 +12,7 @@ fn same_rules_say_what_the_format_does_with_the_other_users() {
     for (format, joint, rest) in [
         (Format::Flagd, "else", "get off"),
         (Format::Statsig, "else", "get off"),
-        (Format::Unleash, "also", "go on to what follows"),
+        (Format::Unleash, "also", "continue to what follows"),
     ] {
         let (old, staff) = staff(&Index::empty(format));
         let (old, id) = create(&old, "checkout", Kind::Flag, json!([]));

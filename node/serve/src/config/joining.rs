@@ -109,8 +109,8 @@ pub(super) fn check(reader: &mut Reader, own: &Identity<'_>, founders: &BTreeMap
             ),
             (true, false) => reader.refuse(
                 "node_id",
-                "is not among the founders: the list is the same on every node, and has an entry for each of them; a \
-                 node that joins later names members in join.seeds",
+                "is not listed in founders: the list is the same on every node, and has an entry for each of \
+                 them; a node that joins later names members in join.seeds",
             ),
         }
         return;
@@ -126,7 +126,8 @@ pub(super) fn check(reader: &mut Reader, own: &Identity<'_>, founders: &BTreeMap
     if role == Role::Learner {
         reader.refuse(
             "role",
-            "cannot be learner here: founders are the first voters; take this node out of the list and set join.seeds",
+            "cannot be learner here: the nodes in founders are the first voters; take this node out of the list \
+             and set join.seeds",
         );
     }
 }

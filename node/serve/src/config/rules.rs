@@ -42,7 +42,7 @@ pub(super) fn open_console(reader: &mut Reader, listen: &Listen) {
     if listen.console.is_some() {
         reader.refuse(
             "console.open",
-            "would let every visitor of listen.console read without a token: leave one of the two out",
+            "would let everyone who reaches listen.console read without a token: leave one of the two out",
         );
     }
     if !listen.admin.ip().is_loopback() {
@@ -211,13 +211,13 @@ fn placement(founders: &BTreeMap<u64, Founder>) -> Vec<String> {
     }
     if voters == 1 {
         return vec![
-            "there is one founder: the cluster does not survive its loss; name three in three regions"
+            "there is only one initial member: the cluster does not survive its loss; name three in three regions"
                 .to_owned(),
         ];
     }
     if voters.is_multiple_of(2) {
         warnings.push(format!(
-            "{voters} founders are an even number: they survive no more losses than {} do",
+            "{voters} initial members are an even number: they survive no more losses than {} do",
             voters - 1
         ));
     }

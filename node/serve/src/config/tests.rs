@@ -302,8 +302,8 @@ fn warned(changes: &[(&str, &str)], flags: &[(&str, &str)], expected: &str) {
 fn config_likely_mistakes_cause_warnings() {
     let third = &GOOD[GOOD.rfind("[[founders]]").unwrap()..];
     let last_two = &GOOD[GOOD.find("[[founders]]\nnode_id = 2").unwrap()..];
-    warned(&[(third, "")], &[], "2 founders are an even number");
-    warned(&[(last_two, "")], &[], "there is one founder");
+    warned(&[(third, "")], &[], "2 initial members are an even number");
+    warned(&[(last_two, "")], &[], "there is only one initial member");
     warned(&[("region = \"eu-west\"", "region = \"ap-south\"")], &[], "region ap-south holds 2 of 3 votes");
     warned(&[], &[("auth.operator_token_sha256", "")], "auth.operator_token_sha256 is empty");
     warned(&[], &[("insecure", "true")], "insecure = true: tokens, keys and documents");

@@ -309,7 +309,7 @@ fn events<'de, D: Deserializer<'de>>(from: D) -> Result<Vec<&'de RawValue>, D::E
             while let Some(event) = from.next_element()? {
                 if events.len() == MAX_BATCH_EVENTS {
                     return Err(de::Error::custom(format_args!(
-                        "more than {MAX_BATCH_EVENTS} events at once"
+                        "more than {MAX_BATCH_EVENTS} events in one request"
                     )));
                 }
                 events.push(event);

@@ -87,7 +87,7 @@ pub(super) struct Spool {
 }
 
 #[derive(Debug, thiserror::Error)]
-#[error("the disk has no room for events: {0}")]
+#[error("the disk has no space for events: {0}")]
 pub struct NoRoom(io::Error);
 
 impl Party {

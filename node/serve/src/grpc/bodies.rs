@@ -200,7 +200,9 @@ impl Bodies {
                 Holder::Project(project) => format!("project {project}"),
                 Holder::Node => "this node".to_owned(),
             };
-            status::busy(format!("{holder} has too many request bytes under way: send fewer calls at once"))
+            status::busy(format!(
+                "{holder} has too many request bytes under way: send fewer concurrent calls"
+            ))
         })
     }
 
@@ -229,7 +231,7 @@ impl Bodies {
         let room = self.held.wait(bytes, limits(operator, Lane { may_change, content: Content::Responses }));
         tokio::time::timeout(RESPONSE_ROOM_TIMEOUT, room).await.map(Some).map_err(|_| {
             status::busy(
-                "too many responses are under way: read the earlier ones, or send fewer calls at once",
+                "too many responses are under way: read the earlier ones, or send fewer concurrent calls",
             )
         })
     }

@@ -136,7 +136,9 @@ pub(super) async fn proof(replica: &dyn Replica, confirm: bool) -> Result<ProveR
     } else {
         // Reads the staleness first, because a later proof may not hold for an earlier view.
         let staleness = replica.staleness().ok_or_else(|| {
-            Status::unavailable("this node has heard from no leader since it started: it cannot tell")
+            Status::unavailable(
+                "this node has heard from no leader since it started, so its data may be out of date",
+            )
         })?;
         (replica.catalog().view().revision, millis(staleness) + 1)
     };

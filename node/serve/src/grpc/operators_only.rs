@@ -45,7 +45,8 @@ async fn identify(access: &Access, headers: &HeaderMap) -> Result<Operator, (Rea
             return Ok(operator);
         }
         caught_up.map_err(|why| {
-            let text = format!("this node cannot tell whether the token is valid, so ask another one: {why}");
+            let text =
+                format!("this node cannot determine whether the token is valid, so ask another one: {why}");
             (Reason::NotReady, Status::unavailable(text))
         })?;
     }

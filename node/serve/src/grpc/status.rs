@@ -78,7 +78,7 @@ impl From<HeaderError> for Status {
 
 impl From<cache::Error> for Status {
     fn from(error: cache::Error) -> Self {
-        tracing::error!(error = &error as &dyn std::error::Error, "a release cannot be served");
+        tracing::error!(error = &error as &dyn std::error::Error, "a version cannot be served");
         let text = error.to_string();
         match error {
             // Another node may have an intact copy.
@@ -97,7 +97,7 @@ pub fn inconsistent(inconsistent: &ConsistencyError) -> Status {
 
 /// For an unknown credential or name on a node that may be lagging.
 pub(super) fn uncertain(why: &BarrierError) -> Status {
-    Status::unavailable(format!("this node cannot tell whether it knows what was asked for: {why}"))
+    Status::unavailable(format!("this node cannot determine whether it knows what was asked for: {why}"))
 }
 
 pub(super) fn denied(denied: &DeniedError) -> Status {
@@ -196,14 +196,14 @@ pub fn refusal(refusal: &Refusal) -> Status {
 /// Not part of the refusal, because the audit chain hashes that text for ever.
 fn way_to_room(full: Shared) -> &'static str {
     match full {
-        Shared::Projects => "make room with `meridian project delete` and then `meridian project purge`",
-        Shared::Environments => "make room with `meridian env delete` and then `meridian env purge`",
-        Shared::Tokens => "make room with `meridian operator revoke`, or rotate with `--overlap 0s`",
-        Shared::Quotas => "make room with `meridian limit clear`",
+        Shared::Projects => "free capacity with `meridian project delete` and then `meridian project purge`",
+        Shared::Environments => "free capacity with `meridian env delete` and then `meridian env purge`",
+        Shared::Tokens => "free capacity with `meridian operator revoke`, or rotate with `--overlap 0s`",
+        Shared::Quotas => "free capacity with `meridian limit clear`",
         Shared::Lists => {
-            "make room with `meridian list delete`, or with `meridian env purge` for a deleted environment"
+            "free capacity with `meridian list delete`, or with `meridian env purge` for a deleted environment"
         }
-        Shared::Ids => "make room with `meridian list remove` or `meridian list delete`",
+        Shared::Ids => "free capacity with `meridian list remove` or `meridian list delete`",
         Shared::Rollouts => {
             "wait for the rollouts that `meridian rollout status` lists, or in an emergency use --now --reason TEXT"
         }

@@ -189,7 +189,7 @@ impl From<EvaluationError> for Refusal {
         match error {
             EvaluationError::Busy => Self::soon(error),
             EvaluationError::Unfit(_) => {
-                let hint = "publish the document again, and mend what the publish finds";
+                let hint = "publish the document again, and fix the problems that the publish reports";
                 Self::new(StatusCode::INTERNAL_SERVER_ERROR, error, hint)
             }
         }

@@ -147,7 +147,9 @@ impl From<BatchError> for Refusal {
             BatchError::Encoding(_) => {
                 (StatusCode::UNSUPPORTED_MEDIA_TYPE, "send it plain, as gzip or as zstd")
             }
-            BatchError::TooLarge { .. } => (StatusCode::PAYLOAD_TOO_LARGE, "send fewer events at once"),
+            BatchError::TooLarge { .. } => {
+                (StatusCode::PAYLOAD_TOO_LARGE, "send fewer events in one request")
+            }
             BatchError::Packed { .. } => (StatusCode::BAD_REQUEST, SEND_IT_WHOLE),
             BatchError::Json(_) => (StatusCode::BAD_REQUEST, SEND_A_BATCH),
         };

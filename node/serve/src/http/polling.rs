@@ -101,7 +101,7 @@ pub(crate) async fn respond<P: PollRequest>(
         Content::Short(text) if text.is_empty() => Response::default(),
         Content::Short(text) => Response::new(text.into()),
         Content::Document { .. } => {
-            let served = visible.served().ok_or_else(|| Refusal::soon("this node serves no release"))?;
+            let served = visible.served().ok_or_else(|| Refusal::soon("this node serves no version"))?;
             // Boxed, so that unchanged polls do not pay for the size of this future.
             let document = Box::pin(request.render(access, &visible, served, head.coding)).await?;
             let mut response = Response::new(Body::new(MeteredBody::new(document, permit)));

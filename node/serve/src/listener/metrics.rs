@@ -220,7 +220,7 @@ impl Summary {
             "request body timeouts",
             "protocol violations",
             "too slow readers",
-            "with a PROXY header from an address that proxy_protocol_from lacks: add it if it is your proxy",
+            "with a PROXY header from an address that is not in proxy_protocol_from: add it if it is your proxy",
             "without a PROXY header from an address in proxy_protocol_from: let it send one, or remove it",
             "closed early because limits.connections is reached",
             "failed accepts",

@@ -120,8 +120,8 @@ fn disk(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
         };
         let wanted_mb = wanted_free_bytes(node.vitals).div_ceil(1_000_000);
         let advice = &format!(
-            "make room or a larger disk, until {wanted_mb} MB are free: a node that cannot write only serves reads. The \
-             runbook names the files in data_dir that you may remove"
+            "delete files or enlarge the disk, until {wanted_mb} MB are free: a node that cannot write only \
+             serves reads. The runbook names the files in data_dir that you may remove"
         );
         Some(Subject::Disk.diagnosis(severity, room(node), advice))
     });

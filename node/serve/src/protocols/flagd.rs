@@ -199,7 +199,7 @@ impl Feed for FlagdFeed {
             },
             (_, None) if visible.directory().is_published(at) => {
                 return Err(Status::failed_precondition(format!(
-                    "the release of {at} is not a flagd flag set: publish one with `--format flagd`"
+                    "the document of {at} is not a flagd flag set: publish one with `--format flagd`"
                 )));
             }
             (_, None) => Streamed::Plain(render::empty(at)),

@@ -150,7 +150,7 @@ fn served<'a>(visible: &'a Visible<'_>) -> Result<&'a Arc<Served>, Refusal> {
     let text = match visible.served() {
         Some(served) if served.release.format == Format::Unleash => return Ok(served),
         Some(served) => format!("{at} has the format {}, not unleash", served.release.format),
-        None => format!("{at} has no release"),
+        None => format!("{at} has no published version"),
     };
     let hint = "use the key of another environment, or publish with `meridian publish … --format unleash`";
     Err(Refusal::new(StatusCode::BAD_REQUEST, text, hint))

@@ -69,7 +69,7 @@ impl Metrics {
 pub(crate) enum EvaluationError {
     #[error("this node has more evaluations than it has time for")]
     Busy,
-    #[error("this release cannot be evaluated: {0}")]
+    #[error("this version cannot be evaluated: {0}")]
     Unfit(Arc<str>),
 }
 
@@ -151,7 +151,7 @@ impl Evaluations {
             let document = served.document.open().map_err(|error| error.to_string());
             let engine = document.and_then(|document| E::build(&document).map_err(|error| error.to_string()));
             let engine = engine.map_err(|cause| {
-                tracing::warn!(%project, digest = %served.release.digest, cause, "a release cannot be evaluated");
+                tracing::warn!(%project, digest = %served.release.digest, cause, "a version cannot be evaluated");
                 EvaluationError::Unfit(cause.into())
             });
             let bytes = ENTRY_BYTES + engine.as_ref().map_or(0, E::weight_bytes);

@@ -90,7 +90,8 @@ impl Held {
 #[derive(Debug, thiserror::Error)]
 pub enum PayloadError {
     #[error(
-        "the release is text, or has too many objects or references for keys with targets: publish a smaller one, or use a key without targets"
+        "the document is text, or has too many objects or references for keys with targets: publish a smaller \
+         one, or use a key without targets"
     )]
     TooManyObjects,
     #[error(transparent)]
@@ -109,7 +110,7 @@ impl Metrics {
         let pushes = CounterBy::default();
         show(&pushes, ["sent", "spared"].map(|result| [("result", result)]));
         let help =
-            "New releases on the streams of keys with targets. A stream that has the same payload is spared";
+            "New versions on the streams of keys with targets. A stream that has the same payload is spared";
         registry.register("meridian_target_pushes", help, pushes.clone());
         Self { pushes }
     }

@@ -56,7 +56,7 @@ impl Streams {
         let bounds = [StreamBound::Node, StreamBound::Credential, StreamBound::Strangers];
         show(&refused, bounds.map(|bound| [("bound", bound)]));
         let displaced = Counter::default();
-        let help = "Config streams ended to make room for a client that holds fewer";
+        let help = "Config streams ended to free capacity for a client that holds fewer";
         registry.register("meridian_config_streams_displaced", help, displaced.clone());
         let registry = registry.sub_registry_with_prefix("meridian_grpc");
         let help = "Time from a publish to its push on an open stream";

@@ -77,7 +77,7 @@ impl RosterFile {
         drop(self.stop);
         if timeout(DISK_TIMEOUT, self.ended).await.is_err() {
             tracing::warn!(
-                "saving the roster takes too long: the newest clients are unknown after a restart"
+                "saving the client registry takes too long: the newest clients are unknown after a restart"
             );
         }
         Ok(())
@@ -134,7 +134,8 @@ impl Keeper {
                 _ = fs::remove_file(&staged);
                 last.bytes = None;
                 if !std::mem::replace(&mut last.has_warned, true) {
-                    tracing::warn!(path = %self.path.display(), %error, "the node keeps its roster only in memory");
+                    tracing::warn!(path = %self.path.display(), %error, "the node keeps its client registry only \
+                        in memory");
                 }
             }
         }

@@ -133,7 +133,7 @@ async fn switch(global: &Global, index: &Index, rounds: u32) -> anyhow::Result<V
             ..Default::default()
         };
         let started = Instant::now();
-        project.client.change_objects(request).await?.release.context("a switch made no release")?;
+        project.client.change_objects(request).await?.release.context("a switch made no version")?;
         times_ms.push(started.elapsed().as_secs_f64() * 1e3);
     }
     Ok(times_ms)

@@ -106,7 +106,7 @@ impl Environment {
                     sleep(POLL_INTERVAL).await;
                 }
             });
-            served.await.with_context(|| format!("{endpoint} does not serve the new release"))?;
+            served.await.with_context(|| format!("{endpoint} does not serve the new version"))?;
         }
         Ok(key)
     }

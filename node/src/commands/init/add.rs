@@ -37,7 +37,7 @@ const JOIN_TOKEN_FILE: &str = "join-token";
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
 pub(super) enum Role {
-    /// Serves reads, and has no vote until an operator promotes it
+    /// Serves reads, and has no vote until you promote it
     #[default]
     Learner,
     /// Gets a vote as soon as the rules allow it

@@ -119,7 +119,7 @@ fn init_reports_each_config_warning_once() {
             "{part:?}: {warnings:?}"
         );
     };
-    warned("--node 1=a/a@10.0.0.1", "one founder");
+    warned("--node 1=a/a@10.0.0.1", "one initial member");
     warned("--node 1=a/a@10.0.0.1 --node 2=b/a@10.0.0.2", "even number");
     warned(
         "--node 1=a/a@10.0.0.1 --node 2=a/b@10.0.0.2 --node 3=b/a@10.0.0.3",

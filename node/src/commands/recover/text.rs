@@ -29,9 +29,9 @@ pub(super) fn inspection(found: &Inspection) -> String {
 pub(super) fn warning(own: &Inspection, verdict: &Verdict) -> String {
     let Verdict { cluster_id, node_id, last, given_up, wiped } = verdict;
     let mut text = format!(
-        "Cluster {cluster_id} goes on from node {node_id} alone, whose log ends {}.\n\
+        "Cluster {cluster_id} continues from node {node_id} alone, whose log ends {}.\n\
          Whatever was acknowledged after that is LOST. The clock at the end of this log: {}.\n\
-         Given up for good, never to come back with their data: {}.\n",
+         Given up permanently, never to come back with their data: {}.\n",
         position(Some(*last)),
         clock(own),
         nodes(given_up),

@@ -30,7 +30,7 @@ def add_node_with_old_data(site: Site) -> None:
     """The operator has left step 2 out on node 2, and then takes the page's way out."""
     empty = "systemctl stop meridian && rm -r /var/lib/meridian"
     site.run(f"{empty} && cp -a /var/lib/meridian-old /var/lib/meridian && systemctl start meridian", on="node-2")
-    assert_refused(site, "meridian member add 10.2.0.5:7401", "has data of another founding of this cluster")
+    assert_refused(site, "meridian member add 10.2.0.5:7401", "has data from another bootstrap of this cluster")
     site.run(f"{empty} && systemctl start meridian", on="node-2")
 
 

@@ -45,8 +45,8 @@ pub enum IneligibleError {
     #[error("node {0} is the only voter already: start it")]
     Alone(u64),
     #[error(
-        "no recovery is needed: {} are left, a majority of the voters {}. start them: they go on by themselves, and \
-         nothing is lost",
+        "no recovery is needed: {} are left, a majority of the voters {}. start them: they resume automatically, \
+         and nothing is lost",
         nodes(.alive), nodes(.voters)
     )]
     MajorityLeft { alive: Vec<u64>, voters: Vec<u64> },

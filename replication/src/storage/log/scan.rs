@@ -16,7 +16,7 @@ use crate::storage::{Error, files};
 use crate::types::Entry;
 
 /// A start may still succeed, from the catalog of release 31027b3.
-const GAP: &str = "the log does not have it; start the node, which repairs this or names the way out";
+const GAP: &str = "the log does not have it; start the node, which repairs this or says what to do";
 
 /// The chunk of a record, and its offset there.
 type Position = (Arc<Path>, u64);

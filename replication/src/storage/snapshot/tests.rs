@@ -105,8 +105,8 @@ fn patch_needs_one_base_before_it() {
         let documents = order.iter().map(|place| Ok(documents[*place].clone()));
         open(&temp).write(meta, rows.iter().cloned(), documents).unwrap_err().to_string()
     };
-    assert!(refusal(&meta, &[1, 2]).contains("lacks its base"));
-    assert!(refusal(&meta, &[1, 0]).contains("lacks its base"));
+    assert!(refusal(&meta, &[1, 2]).contains("the base of a patch is missing"));
+    assert!(refusal(&meta, &[1, 0]).contains("the base of a patch is missing"));
     assert!(refusal(&meta, &[0, 1, 0]).contains("a document twice"));
     assert!(refusal(&small().meta, &[0, 1]).contains("version 1 has only whole documents"));
 }

@@ -60,7 +60,7 @@ fn differences(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
 }
 
 fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
-    const MEND: &str = "free space or mend the disk; the node tries again by itself";
+    const MEND: &str = "free some space or repair the disk; the node retries automatically";
     let slow_ms = if seen.leader.is_some() { SLOW_SYNC_MS } else { SLOW_VOTE_SYNC_MS };
     let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
     let findings =
@@ -72,9 +72,9 @@ fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
                 Some(Subject::Disk.needs_human(seen, MEND))
             } else if spare_room.is_some_and(|room| room.bytes == 0) {
                 Some(Subject::Disk.needs_human(
-                    format!("the disk of node {node_id} has room only for emergencies"),
-                    "free space, or shorten a history with `meridian env set PROJECT/ENV --keep-releases 10`. The leader \
-                     refuses publishes when no majority of the voters has room",
+                    format!("the disk of node {node_id} has space only for emergency changes"),
+                    "free space, or shorten a history with `meridian env set PROJECT/ENV --keep-releases 10`. \
+                     The leader refuses publishes when no majority of the voters has enough disk space",
                 ))
             } else {
                 let seen = format!("the disk of node {node_id} is slow: a sync takes {sync_ms} ms");
@@ -102,7 +102,7 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     vec![if answering <= majority && running > answering {
         Subject::Quorum.needs_human(
             format!("only {answering} of {voters} voters can write, {majority} are needed to publish"),
-            "mend the disks of the read-only nodes; they take part again by themselves",
+            "repair the disks of the read-only nodes; they rejoin automatically",
         )
     } else if answering < majority
         && let Some(leader) = seen.working_leader().filter(|leader| leader.node_id != here)
@@ -121,8 +121,9 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
                 list(&silent)
             ),
             format!(
-                "ask the silent voters too, because node {here} may only be cut off from them. Otherwise bring one of them back \
-                 with its disk; if the disks of a majority are gone for good, follow the runbook"
+                "ask the unreachable voters too, because node {here} may only be cut off from them. Otherwise \
+                 bring one of them back with its disk; if the disks of a majority are gone permanently, follow \
+                 the runbook"
             ),
         )
     } else if current <= majority && current < voters {
@@ -136,7 +137,8 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             true => "stop no other voter until it has caught up",
             false if silent.iter().any(|id| may_be_recovered(seen.reports, *id)) => KEEP_IT,
             false => {
-                "start it again, or mend its network if it runs. If it is gone for good, follow `meridian help replace-a-lost-node`"
+                "start it again, or repair its network if it runs. If it is gone permanently, follow `meridian \
+                 help replace-a-lost-node`"
             }
         };
         Subject::Quorum.needs_human(format!("no further voter may be lost: {facts}"), advice)
@@ -302,7 +304,7 @@ mod tests {
             &[],
             &[
                 "!no further voter may be lost: node 3 is stale",
-                "!node 3 is stale, so its clients may lack changes",
+                "!node 3 is stale, so its clients may be missing changes",
             ],
         );
         check(

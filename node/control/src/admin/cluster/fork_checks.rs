@@ -8,7 +8,8 @@ use meridian_replication::{NodeReport, NodeStatus, OTHER_DIRECTORY};
 use meridian_serve::observability::diagnosis::Subject;
 
 /// Replaces each advice to remove a node for which [`may_be_recovered`] holds.
-pub(super) const KEEP_IT: &str = "keep that node and its disk, because it may have the only copy of a stop, and follow `meridian help MeridianTwoHistories`";
+pub(super) const KEEP_IT: &str = "keep that node and its disk, because it may have the only copy of a kill \
+    switch, and follow `meridian help MeridianTwoHistories`";
 
 pub(super) fn rivals(reports: &[NodeReport]) -> Vec<Diagnosis> {
     let found = statuses(reports).flat_map(|status| &status.rivals);
@@ -18,7 +19,7 @@ pub(super) fn rivals(reports: &[NodeReport]) -> Vec<Diagnosis> {
             "two histories: another one answers in the place of node {node_id}, at {peer_address}. It retires no node, because \
              {objection}"
         );
-        let advice = "decide which history goes on, and stop the nodes of the other one. Keep their disks";
+        let advice = "decide which history to keep, and stop the nodes of the other one. Keep their disks";
         Diagnosis {
             runbook: "alerts/MeridianTwoHistories.md".to_owned(),
             ..Subject::State.needs_human(seen, advice)

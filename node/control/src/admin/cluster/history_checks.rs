@@ -22,8 +22,8 @@ fn diagnosis(history: HistorySize) -> Option<(EnvironmentRef, Diagnosis)> {
     let seen = format!("{history} has one of the largest histories");
     let at = history.at?;
     let advice = match history.is_deleted {
-        true => format!("`meridian env purge {at}` drops it for good"),
-        false => format!("`meridian env set {at} --keep-releases 10` shortens it for good"),
+        true => format!("`meridian env purge {at}` removes it permanently"),
+        false => format!("`meridian env set {at} --keep-releases 10` shortens it permanently"),
     };
     Some((at, Subject::Disk.warning(seen, advice)))
 }

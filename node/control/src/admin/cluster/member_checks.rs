@@ -42,8 +42,9 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
         let removal = match has_majority {
             // A recovered node that is still cut off looks like any other silent node.
             true => format!(
-                ". If an operator has run `meridian recover` on it, keep it, and follow `meridian help MeridianTwoHistories`. \
-                 If it is gone for good, begin with `meridian member remove {id}`, and follow `meridian help replace-a-lost-node`"
+                ". If someone has run `meridian recover` on it, keep it, and follow `meridian help \
+                 MeridianTwoHistories`. If it is gone permanently, begin with `meridian member remove {id}`, and \
+                 follow `meridian help replace-a-lost-node`"
             ),
             false => String::new(),
         };
@@ -54,8 +55,9 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
             Err(problem) => Subject::Members.needs_human(
                 format!("node {id}: {problem}"),
                 format!(
-                    "see whether it runs. If it does, it is cut off and may serve old flags: mend the routes to its peer port. \
-                     Otherwise read its log; `meridian doctor --config FILE` on its machine says why it would not start{removal}"
+                    "see whether it runs. If it does, it is cut off and may serve old flags: repair the routes \
+                     to its peer port. Otherwise read its log; `meridian doctor --config FILE` on its machine \
+                     says why it would not start{removal}"
                 ),
             ),
             Ok(status) if status.service != ServiceState::Serving as u32 => Subject::Members.warning(

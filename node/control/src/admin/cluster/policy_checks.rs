@@ -30,8 +30,8 @@ fn unknown_regions(directory: &Directory, known: &BTreeSet<String>) -> Vec<Diagn
             diagnoses.push(Subject::Policies.warning(
                 format!("rollout policy {name} names region {region}, which has no member and no connected edge"),
                 format!(
-                    "if the region is gone for good, read `meridian rollout policy show {name}`, and set the whole policy \
-                     again without it: `meridian rollout policy set {name} --stages REGIONS`"
+                    "if the region is gone permanently, read `meridian rollout policy show {name}`, and set the \
+                     whole policy again without it: `meridian rollout policy set {name} --stages REGIONS`"
                 ),
             ));
         }

@@ -21,7 +21,7 @@ pub(super) fn stall(leader: &NodeStatus) -> Option<Diagnosis> {
         ),
         Stall::NoLease => (
             "the voters answer it too late",
-            "mend the slow links, or give all nodes a slower `raft.profile`",
+            "repair the slow links, or give all nodes a slower `raft.profile`",
         ),
         Stall::NoCommit => (
             "its entries are not committed in time",

@@ -26,7 +26,7 @@ fn stale(status: &NodeStatus) -> Diagnosis {
     let id = status.node_id;
     match status.ready {
         true => Subject::Staleness.needs_human(
-            format!("node {id} is stale, so its clients may lack changes"),
+            format!("node {id} is stale, so its clients may be missing changes"),
             "if its lag falls, it is catching up: wait. Otherwise look at its log, its disk and its link to the leader",
         ),
         false => Subject::Staleness.warning(
@@ -48,7 +48,7 @@ fn broken_link(seen: &ClusterFacts<'_>, Link { near, far }: Link) -> Diagnosis {
             next.node_id
         );
         if links::rank(seen, leader) < links::rank(seen, next) {
-            text += &format!(", but the placement takes it back unless it prefers {}", next.member.region);
+            text += &format!(", but the placement moves it back unless it prefers {}", next.member.region);
         }
     }
     if let Some(leader) = seen.leader_id().filter(|leader| ![near, far].contains(leader)) {
@@ -67,7 +67,7 @@ mod tests {
     use super::super::tests::{answered, facts};
     use super::*;
 
-    const STALE: &str = "node 3 is stale, so its clients may lack changes";
+    const STALE: &str = "node 3 is stale, so its clients may be missing changes";
     const LINK: &str = "the link between node 1 and node 3 is broken";
     const TRANSFER: &str = "; `meridian leader transfer --to 2` gives the lead to a voter that reaches both";
 
@@ -101,7 +101,7 @@ mod tests {
         let placed = ClusterFacts { preferred_regions: &preferred, ..facts(&reports, 2) };
         assert_eq!(
             problems(&placed)[1],
-            format!("{link}, but the placement takes it back unless it prefers r2")
+            format!("{link}, but the placement moves it back unless it prefers r2")
         );
         assert_eq!(problems(&ClusterFacts { drained: [2].into(), ..facts(&reports, 2) }), [STALE, LINK]);
 

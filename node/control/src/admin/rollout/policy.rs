@@ -126,8 +126,9 @@ async fn remove_policy(
         let users = policy_users(caller, &caller.handle().catalog().view().directory);
         if let Some(count) = users.get(&name) {
             let text = format!(
-                "rollout policy {name} is in use, and without it environments publish to all regions at once \
-                 ({count} in all): choose other policies with `meridian rollout use PROJECT/ENV POLICY`, or add --force"
+                "rollout policy {name} is in use, and without it environments publish to all regions immediately \
+                 ({count} in all): choose other policies with `meridian rollout use PROJECT/ENV POLICY`, or add \
+                 --force"
             );
             return Err(status::because(Code::FailedPrecondition, reason::POLICY_IN_USE, text));
         }

@@ -131,7 +131,7 @@ pub(super) fn with_news<'a>(
 fn kept_releases(count: u32) -> Result<u32, Status> {
     if !(MIN_KEPT_RELEASES..=MAX_RELEASES).contains(&(count as usize)) {
         let text =
-            format!("an environment keeps {MIN_KEPT_RELEASES} to {MAX_RELEASES} releases, not {count}");
+            format!("an environment keeps {MIN_KEPT_RELEASES} to {MAX_RELEASES} versions, not {count}");
         return Err(Status::invalid_argument(text));
     }
     Ok(count)

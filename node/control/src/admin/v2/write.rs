@@ -67,7 +67,7 @@ pub(super) fn changes(objects: pb::Objects) -> Result<Vec<NamedChange>, Status> 
     for pb::Edit { id, content, active, value, resume, .. } in objects.edits {
         if resume && (content.is_some() || active.is_some()) {
             return Err(Status::invalid_argument(
-                "a resume has only its id: make the other change by itself",
+                "a resume has only its id: make the other change separately",
             ));
         }
         if value.is_some() && (content.is_some() || active != Some(false)) {

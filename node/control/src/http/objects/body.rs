@@ -156,7 +156,7 @@ impl<'de, T: Deserialize<'de>> Visitor<'de> for ById<T> {
     type Value = Self;
 
     fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("an object with a member for each id")
+        f.write_str("an object with a field for each id")
     }
 
     fn visit_map<A: MapAccess<'de>>(mut self, mut map: A) -> Result<Self, A::Error> {

@@ -109,7 +109,7 @@ pub(super) async fn prepare_mirrored(
         Sent::Invalid(hold, _) => Err(hold.clone()),
         Sent::Valid(..) if !has_room => Err(SyncStatus::new(
             State::Held,
-            "the voters' disks have room only for emergencies, such as switch-offs: see `meridian doctor`",
+            "the voters' disks have space only for emergency changes, such as disabling a flag: see `meridian doctor`",
         )),
         // The stages would delay them.
         Sent::Valid(..) if is_staged && !switches.is_empty() => {
@@ -228,7 +228,7 @@ fn wait_for_turn(attempt: &Attempt<'_>) -> Option<SyncStatus> {
         Some(running) => format!("the document waits for the rollout of version {}", running.version),
         None if queue::is_due(directory, at) => "the queued changes go first".to_owned(),
         None if is_within(0, MINUTE_MS) && is_within(RELEASES_PER_HOUR - 1, 60 * MINUTE_MS) => {
-            format!("the document waits a minute, because the last hour had {RELEASES_PER_HOUR} releases")
+            format!("the document waits a minute, because the last hour had {RELEASES_PER_HOUR} versions")
         }
         None => return None,
     };

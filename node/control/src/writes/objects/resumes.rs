@@ -250,8 +250,8 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
     }
     if let Some(rollout) = attempt.directory.running_rollout(at).filter(|_| derived.waiting.contains(id)) {
         let text = format!(
-            "a region keeps the stop until it gets the rollout of version {}, because that changes this flag; \
-             an abort stops it in all regions again",
+            "a region keeps the flag stopped until it gets the rollout of version {}, because that changes this \
+             flag; an abort stops it in all regions again",
             rollout.version
         );
         warnings.push(Finding::warning(rule::STOP_WAITS, text));
@@ -268,15 +268,15 @@ fn of_enable(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
         Some(Published::Off) if is_on => Some(format!(
             "this switches it on, although it was last published off; {resume} would leave it off"
         )),
-        Some(Published::Absent) if is_on => {
-            Some(format!("this switches it on, although the last publish lacks it; {resume} would delete it"))
-        }
+        Some(Published::Absent) if is_on => Some(format!(
+            "this switches it on, although the last publish does not have it; {resume} would delete it"
+        )),
         _ => None,
     });
     if draft.settled.as_ref().is_some_and(|settled| has_other_form(&settled.new, &draft.newest.new, &pin.id))
     {
         texts.push(format!(
-            "the regions that the rollout has not reached get its older rules; {resume} would keep the stop there"
+            "the regions that the rollout has not reached get its older rules; {resume} would keep it stopped there"
         ));
     }
     if !queued_corrections(attempt, derived, &pin.id).is_empty() {

@@ -183,8 +183,8 @@ pub(super) fn describe_stops(
         warn(rule::STOP_TOO_LARGE, text.to_owned());
     }
     if !stopped.is_empty() && directory.environment(at).is_some_and(|environment| environment.is_cut()) {
-        let text = "this first release after a restore or a recovery ends each other stop that was lost: name all of \
-                    those flags in one command";
+        let text = "this first version after a restore or a recovery ends every other kill switch that was lost: \
+                    name all of those flags in one command";
         warn(rule::STOP_RESTORED, text.to_owned());
     }
     receipt.warnings.splice(..0, warnings);

@@ -60,8 +60,8 @@ pub(super) async fn warning(
     };
     Ok(attempt.documents.run(find).await?.map(|id| {
         let text = format!(
-            "this undoes what version {} changes in {}, but only after all regions have got that: take it back now \
-             with `meridian rollout abort {at} --reason TEXT`",
+            "this undoes what version {} changes in {}, but only after all regions have got that: roll it back \
+             now with `meridian rollout abort {at} --reason TEXT`",
             rollout.version,
             Shown(&id)
         );

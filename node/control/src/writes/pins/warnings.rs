@@ -32,7 +32,7 @@ pub(in crate::writes) fn of_hits(
             (Effect::Kept, Some(stop)) => {
                 let age = duration_text(now_ms.saturating_sub(pin.time_ms) / 1_000);
                 let id = as_argument(&pin.id);
-                let lift = format!("`meridian flag resume {at} {id}` ends the stop");
+                let lift = format!("`meridian flag resume {at} {id}` ends the kill switch");
                 (
                     rule::PIN_KEPT,
                     format!("all users still get {}, because {pin} ({age} ago); {lift}", stop.shown),
@@ -47,7 +47,7 @@ pub(in crate::writes) fn of_hits(
             (Effect::Undone, Some(_)) if matches!(origin, Origin::Abort | Origin::Revert) => (
                 rule::STOP_ENDED,
                 format!(
-                    "the stop ends with its rollout: {pin}{}",
+                    "the kill switch ends with its rollout: {pin}{}",
                     way_back(directory, at, pin, may_be_staged)
                 ),
             ),
@@ -106,8 +106,8 @@ pub(super) fn held_moves(ruling: &Ruling, sent: &Index) -> Vec<Finding> {
     let all = ruling.kept_stops().filter_map(|PinHit { pin, .. }| {
         let target = sent.targets(&pin.id).find(|target| kept.targets(&pin.id).all(|it| it != *target))?;
         let text = format!(
-            "its move to the target {} waits for the resume: until then, that application lacks the flag \
-             and its stop, and uses the default in its code",
+            "its move to the target {} waits for the resume: until then, that application gets neither the flag \
+             nor its kill switch, and uses the default in its code",
             Shown(target)
         );
         Some(Finding::warning(rule::PIN_KEPT, text).at(Shown(&pin.id)))
@@ -118,8 +118,8 @@ pub(super) fn held_moves(ruling: &Ruling, sent: &Index) -> Vec<Finding> {
 pub(super) fn no_flag(at: &EnvironmentRef, pin: &Pin) -> Finding {
     let flag = if pin.id.starts_with("entry/") { "one boolean at this path" } else { "this flag" };
     let text = format!(
-        "the stop has no effect until the document has {flag} again: {pin}; \
-         `meridian flag resume {at} {}` ends it",
+        "the kill switch has no effect until the document has {flag} again: {pin}; `meridian flag resume {at} \
+         {}` ends it",
         as_argument(&pin.id)
     );
     Finding::warning(rule::STOP_NO_FLAG, text).at(Shown(&pin.id))
@@ -129,13 +129,13 @@ pub(super) fn other_item(at: &EnvironmentRef, OtherItem { pin, moved_to }: &Othe
     let id = as_argument(&pin.id);
     let text = match moved_to {
         Some(moved_to) => format!(
-            "the stop stays at this path, but its item seems to be {} now: {pin}; to move the stop, run {} and \
-             `meridian flag resume {at} {id}`",
+            "the kill switch stays at this path, but its item seems to be {} now: {pin}; to move the kill \
+             switch, run {} and `meridian flag resume {at} {id}`",
             Shown(moved_to),
             stop_command(at, moved_to, pin.stop.as_ref().map(|stop| &*stop.shown))
         ),
         None => format!(
-            "the stop applies again, to the item that has this path now: {pin}; check that item with \
+            "the kill switch applies again, to the item that has this path now: {pin}; check that item with \
              `meridian flag get {at} {id}`"
         ),
     };

@@ -66,10 +66,10 @@ pub enum DrillCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct DrillOptions {
-    /// Also test publishing, to this environment. It must be empty or hold only releases from drills
+    /// Also test publishing, to this environment. It must be empty or hold only versions from drills
     #[arg(long, value_name = "PROJECT/ENV")]
     pub publish: Option<EnvironmentName>,
-    /// The environment to read in every region [default: that of --publish, or the first with a release]
+    /// The environment to read in every region [default: that of --publish, or the first that has a version]
     #[arg(long, value_name = "PROJECT/ENV")]
     pub read: Option<EnvironmentName>,
     /// Start even if the cluster has problems or its error budget is low

@@ -53,7 +53,7 @@ impl Budget {
         let counted =
             format!("{failed} of {} answers to readers failed in {}", self.answers(), span(*window_ms));
         if self.answers() < MIN_ANSWERS && !self.is_low() {
-            return format!("error budget: too few answers to tell; {counted}");
+            return format!("error budget: too few answers to judge; {counted}");
         }
         let left = self.left_percent();
         format!("error budget: {left} % left; {counted}, and one in {ANSWERS_PER_FAILURE} may")
@@ -71,7 +71,7 @@ mod tests {
     #[test]
     fn budget_below_quarter_is_low() {
         for (good, failed, is_low, text) in [
-            (0, 0, false, "too few answers to tell; 0 of 0"),
+            (0, 0, false, "too few answers to judge; 0 of 0"),
             (99_000, 0, false, "too few"),
             (10, 7, false, "too few"),
             (10, 8, true, "20 % left; 8 of 18"),

@@ -127,7 +127,7 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
             total.map_or(state.projects.len(), |total| total.projects as usize),
             plan.new_projects(state).len(),
             MAX_PROJECTS,
-            "`meridian project delete` and `meridian project purge` make room",
+            "`meridian project delete` and `meridian project purge` free capacity",
         ),
         sum(
             "limits of their own",
@@ -148,7 +148,7 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
         what: "environments",
         bound: MAX_ENVIRONMENTS,
         count: |usage| usage.environments,
-        way_out: "`meridian env delete` and `meridian env purge` make room",
+        way_out: "`meridian env delete` and `meridian env purge` free capacity",
     };
     sums.extend(environments.sums_in(state, state.environments.len(), plan.new_environments(state).iter()));
     let rollouts = Shared {

@@ -111,7 +111,7 @@ async fn of_release(
             true => format!("`meridian rollout resume {name} --reason TEXT` ends its pause"),
             false => "`meridian apply DIR --wait` waits for it".to_owned(),
         };
-        let hint = &format!("{way_on}, and `meridian rollout abort {name} --reason TEXT` takes it back");
+        let hint = &format!("{way_on}, and `meridian rollout abort {name} --reason TEXT` rolls it back");
         problems.push(problem(
             Cause::RolloutRunning,
             Kind::VersionConflict,
@@ -178,7 +178,7 @@ fn taken_back(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Op
     let message = match release.undoes.unpinned_revert() {
         Some(why) if !overrides.again => format!("the document for {name} was {why}"),
         _ if undone.is_empty() => return None,
-        _ => format!("the file for {name} has what was taken back: {}", texts(&undone)),
+        _ => format!("the file for {name} contains a change that was rolled back: {}", texts(&undone)),
     };
     let hint = "change the file, or publish it once more with `--again`";
     Some(problem(Cause::TakenBack, Kind::DocumentRefused, reason::REVERTED_BEFORE, message, hint))

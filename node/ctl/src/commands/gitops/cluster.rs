@@ -84,7 +84,7 @@ impl ClusterState {
         }
         if environments.values().any(|head| head.version > 0 && head.digest.is_empty()) {
             return Err(CommandError::local(
-                "the node that answered is too old to tell which documents it has",
+                "the node that answered is too old to report which documents it has",
             )
             .hint("upgrade it, or name another one with --endpoints"));
         }
@@ -258,7 +258,7 @@ impl ClusterState {
         let place = history.iter().position(|release| release.digest == *digest)?;
         let skips = |later: &&Release| (1..history[place].version).contains(&later.rollback_of);
         let Release { version, author, message, .. } = history[..place].iter().rfind(skips)?;
-        Some(format!("taken back in version {version} by {author}: {message}"))
+        Some(format!("rolled back in version {version} by {author}: {message}"))
     }
 
     pub(super) fn must_be_cluster(&self, planned: &str) -> Result<(), CommandError> {

@@ -13,7 +13,7 @@ use crate::commands::publish;
 pub struct OverrideArgs {
     #[command(flatten)]
     pub publish: publish::Overrides,
-    /// Undo what is pinned or was changed by hand in these objects and lists, e.g. checkout,list/blocked
+    /// Overwrite rollbacks and manual changes in these flags and lists, e.g. checkout,list/blocked
     #[arg(long, value_name = "OBJECTS")]
     pub over: Vec<String>,
 }

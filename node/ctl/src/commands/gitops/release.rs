@@ -192,7 +192,7 @@ impl Undoes {
         }
         for pin in &dry_run.stops {
             if pin.taken_back {
-                undoes.reverted.get_or_insert_with(|| format!("taken back in part: {}", pin.text));
+                undoes.reverted.get_or_insert_with(|| format!("rolled back in part: {}", pin.text));
                 continue;
             }
             let objects = undoes.changed_by_hand.get_or_insert_default();

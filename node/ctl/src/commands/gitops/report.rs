@@ -132,7 +132,7 @@ impl PlanView<'_> {
         if list.skips_stages {
             writeln!(
                 to,
-                "lists are not staged: all regions get this change at once, and an abort leaves it"
+                "lists are not staged: all regions get this change immediately, and an abort does not undo it"
             )?;
         }
         stops(&list.pins, &self.plan.overrides, now_ms).try_for_each(|stop| writeln!(to, "{stop}"))
@@ -184,8 +184,11 @@ fn verb(is_given: bool) -> &'static str {
 
 impl OnItsWay {
     pub(super) fn text(&self) -> String {
-        let lacks =
-            if self.changed_by_hand { "; the file lacks a change by hand: see `meridian drift`" } else { "" };
+        let lacks = if self.changed_by_hand {
+            "; the file is missing a manual change: see `meridian drift`"
+        } else {
+            ""
+        };
         format!("{}/{}: on its way as {}{lacks}", self.project, self.environment, clean(&self.rollout))
     }
 }

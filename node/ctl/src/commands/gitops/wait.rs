@@ -383,7 +383,7 @@ impl Waiter {
                 CommandError::new(Kind::NotInTime, format!("{at} is not in time: {why}"))
                     .hint("its files are not applied; repeat the command")
             }
-            Goal::Arrival { watch, .. } => watch.unknown("no node can tell it").about(&at.to_string()),
+            Goal::Arrival { watch, .. } => watch.unknown("no node can report it").about(&at.to_string()),
         };
         Problem { cause: Cause::NotInTime, error }
     }

@@ -49,7 +49,7 @@ pub struct SourceArgs {
     /// [default for statsig: its CDN]
     #[arg(long, value_name = "URL")]
     pub(super) url: Option<String>,
-    /// The file with the source's key, which is read at each look. Without it, MERIDIAN_SOURCE_KEY has the key
+    /// The file with the source's key, which is read again for each poll. Without it, MERIDIAN_SOURCE_KEY has the key
     #[arg(long, value_name = "FILE")]
     pub(super) key_file: Option<PathBuf>,
     /// The certificates that the source's must come from, in PEM
@@ -58,7 +58,8 @@ pub struct SourceArgs {
     /// Further headers for the source, with `NAME: VALUE` on each line
     #[arg(long, value_name = "FILE")]
     pub(super) header_file: Option<PathBuf>,
-    /// The time between two looks [default: 10s for statsig, 15s for unleash, 5s for flagd, 1s for a file]
+    /// The time between two polls of the source [default: 10s for statsig, 15s for unleash, 5s for flagd, 1s for a
+    /// file]
     #[arg(long, value_name = "TIME", value_parser = up_to_an_hour)]
     pub(super) interval: Option<Duration>,
 }
@@ -219,7 +220,7 @@ impl SourceClient<'_> {
     /// A request to an address that the source names.
     pub(super) fn request_elsewhere(&self, url: Url) -> Result<RequestBuilder, Failure> {
         if url.scheme() != "https" && url.scheme() != self.url().scheme() {
-            return Err(Failure::new("its address lacks https://"));
+            return Err(Failure::new("its address does not begin with https://"));
         }
         Ok(self.source.http.get(url))
     }

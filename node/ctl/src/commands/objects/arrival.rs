@@ -80,17 +80,17 @@ impl View for Arrival {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         let Some(Count { clients, laggards, needs_abort }) = &self.count else {
             let hint = if self.names_laggards { "" } else { "; repeat it with --wait" };
-            return writeln!(to, "no node has told in time which clients have the stop{hint}");
+            return writeln!(to, "no node reported in time which clients have the kill switch{hint}");
         };
         let none = "the nodes know of no client that streams, or names its version in a poll";
-        let count = clients.sentence("the stop").unwrap_or_else(|| none.to_owned());
+        let count = clients.sentence("the kill switch").unwrap_or_else(|| none.to_owned());
         let count = clean(&count);
         let unconfirmed = &clients.unconfirmed;
         if self.names_laggards && !laggards.is_empty() {
-            writeln!(to, "{count}{}", if unconfirmed.is_empty() { "; these lack it:" } else { ":" })?;
+            writeln!(to, "{count}{}", if unconfirmed.is_empty() { "; these do not have it:" } else { ":" })?;
             Laggard::write_all(laggards, now_ms, to)?;
         } else if laggards.len() > unconfirmed.named_count() {
-            writeln!(to, "{count}; repeat it with --wait to see which clients and nodes lack it")?;
+            writeln!(to, "{count}; repeat it with --wait to see which clients and nodes do not have it")?;
         } else {
             writeln!(to, "{count}")?;
         }
@@ -98,7 +98,8 @@ impl View for Arrival {
             let at = &self.at;
             writeln!(
                 to,
-                "clients that reject the running rollout lack the stop: `meridian rollout abort {at} --reason TEXT` delivers it"
+                "clients that reject the running rollout do not get the kill switch: `meridian rollout abort \
+                 {at} --reason TEXT` delivers it"
             )?;
         }
         Ok(())

@@ -36,7 +36,8 @@ pub struct Terms {
     /// A message for the history
     #[arg(long, short, default_value = "", hide_default_value = true)]
     message: String,
-    /// Emergency: change all regions at once. A running rollout goes on with the change. Needs --reason
+    /// For emergencies: skip the stages and change all regions immediately. A running rollout continues with the change
+    /// included. Requires --reason
     #[arg(long, requires = "reason")]
     now: bool,
     /// If a rollout is running, make the change when that is done. With --wait, exits with 13 if the change is dropped
@@ -116,7 +117,8 @@ pub(super) async fn send(
     if report.change.is_stop && !is_stop && wait.requested().is_some() {
         // The exit code must tell the failure, even if stdout is closed.
         let _ = output.show(&report);
-        let error = CommandError::local("the stop does not reach all users, so the wait cannot succeed");
+        let error =
+            CommandError::local("the kill switch does not reach all users, so the wait cannot succeed");
         return Err(error.hint("the change stays, and its warning names the next step").into());
     }
     let (Some(queued), Some(mut wait)) = (&report.change.queued, wait.requested()) else {
@@ -152,8 +154,8 @@ pub(super) fn with_hint(
     if advice.offers(Remedy::Abort) && !advice.fact.is_empty() {
         *message = advice.fact;
         return CommandError::from(error).hint(format!(
-            "`meridian rollout abort {at} --reason TEXT` takes the whole rollout back at once; \
-             `meridian flag stop {at} FLAG --now --reason TEXT` stops one flag"
+            "`meridian rollout abort {at} --reason TEXT` undoes the whole rollout immediately; `meridian flag \
+             stop {at} FLAG --now --reason TEXT` stops one flag"
         ));
     }
     let hint: &str = match reason.as_str() {
@@ -167,8 +169,8 @@ pub(super) fn with_hint(
                 *message = advice.fact;
             }
             return CommandError::from(error).hint(format!(
-                "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all regions at once; \
-                 to undo what is rolling out, run `meridian rollout abort {at} --reason TEXT`"
+                "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all \
+                 regions immediately; to undo what is rolling out, run `meridian rollout abort {at} --reason TEXT`"
             ));
         }
         // The message names the ways out.
@@ -207,11 +209,11 @@ fn line(changed: &Changed, asked: Option<&str>) -> String {
     let Changed { id, effect, .. } = changed;
     match (asked, &changed.switch) {
         (Some(RESUMED), _) if changed.is_deleted => {
-            format!("{id} is deleted, because the last publish lacks it")
+            format!("{id} is deleted, because the last publish does not have it")
         }
         (Some(RESUMED), None) => format!("{id} is {RESUMED}"),
         (Some(state), _) if !changed.is_deleted => format!("{id} is {state}, {effect}"),
-        (Some(_), _) => format!("{id} is deleted, because it was only the stub of a stop"),
+        (Some(_), _) => format!("{id} is deleted, because it existed only for its kill switch"),
         (None, Some(state)) => format!("{id} is changed and switched {state}, {effect}"),
         (None, None) if released_texts::describes_users(effect) => format!("{id} is changed, {effect}"),
         (None, None) => format!("{id} is {effect}"),
@@ -309,7 +311,11 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
     }
     let Some(release) = &change.release else {
         if switch == Some(RESUMED) && change.pins.iter().any(|met| met.pin.gives.is_some()) {
-            let outcome = if change.validate_only { "valid: the stop would end" } else { "the stop ends" };
+            let outcome = if change.validate_only {
+                "valid: the kill switch would end"
+            } else {
+                "the kill switch ends"
+            };
             let when =
                 if has_warning(change, rule::STOP_WAITS) { " only with the running rollout" } else { "" };
             return vec![format!("{outcome}{when}, and {at} stays at version {}", change.newest_version)];
@@ -333,7 +339,7 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
     let when = match change.blocks_for_ms {
         _ if rollout.is_empty() => String::new(),
         0 => format!("; {rollout}"),
-        _ => format!("; {rollout} (at once: --now --reason TEXT)"),
+        _ => format!("; {rollout} (to skip the stages: --now --reason TEXT)"),
     };
     let first = if change.validate_only {
         format!("valid: {at} would be at version {version} ({summary}): {long}{when}")

@@ -27,7 +27,7 @@ pub struct Copy {
     /// The destination
     #[arg(value_name = "PROJECT/ENV")]
     to: EnvironmentName,
-    /// TYPE/NAME, or a NAME that only one object has. Without one, the command only compares
+    /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME. Without one, the command only compares
     #[arg(value_name = "ID")]
     ids: Vec<String>,
     /// Let a flag that is new in the destination arrive switched on, if it is on in the source. In plain JSON, also copy true and false

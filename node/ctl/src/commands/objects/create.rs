@@ -21,7 +21,7 @@ pub struct Create {
     /// What the flag is for
     #[arg(long, value_name = "TEXT")]
     description: Option<String>,
-    /// An application that reads the flag. May be repeated
+    /// The application scope that the flag belongs to. May be repeated
     #[arg(long, value_name = "NAME")]
     target: Vec<String>,
     /// Only users who meet this: country=DE,AT or 'country!=DE' or 'email ends_with @shop.com'. May be repeated, and all
@@ -39,7 +39,7 @@ pub struct Create {
     /// The percentage of those users that gets the flag [default: 100 with --when or --segment, or else 0]
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     share: Option<f64>,
-    /// The format of the environment's first release
+    /// The format of the environment's first version
     #[arg(long, value_parser = crate::format::object_parser())]
     format: Option<DocumentFormat>,
     #[command(flatten)]

@@ -52,7 +52,7 @@ pub(super) fn read(path: &str, change: fn(Bytes) -> Change) -> Result<File, Comm
     };
     let text = input::file(path, MAX_FILE_BYTES)?;
     let text = text.ok_or_else(|| {
-        refused(&format!("holds more than {MAX_FILE_BYTES} bytes"), "change fewer objects at once")
+        refused(&format!("holds more than {MAX_FILE_BYTES} bytes"), "change fewer objects in one command")
     })?;
     if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
         return Err(refused("is UTF-16, as `>` writes it in Windows PowerShell", "save it as UTF-8"));

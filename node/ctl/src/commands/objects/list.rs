@@ -29,7 +29,7 @@ const MAX_CELL_CHARS: usize = 60;
 pub struct List {
     #[command(flatten)]
     source: Source,
-    /// Only objects whose name or description has all of these words
+    /// Only flags whose name or description has all of these words
     #[arg(long, value_name = "WORDS")]
     search: Option<String>,
     /// List the newest change first
@@ -44,13 +44,13 @@ pub struct List {
     /// Only this kind, such as segment or experiment
     #[arg(long)]
     kind: Option<String>,
-    /// Only objects for this application
+    /// Only flags for this application
     #[arg(long, value_name = "NAME")]
     target: Option<String>,
-    /// Only objects that are switched off
+    /// Only flags that are switched off
     #[arg(long)]
     off: bool,
-    /// Only objects that are switched on
+    /// Only flags that are switched on
     #[arg(long, conflicts_with = "off")]
     on: bool,
 }
@@ -96,7 +96,7 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         all.objects.extend(next.objects);
     }
     if all.last_changes_pending {
-        output.note("the node has not compared all releases yet: list again for the missing last changes");
+        output.note("the node has not compared all versions yet: list again for the missing last changes");
     }
     if all.faults_pending {
         output.note("the node has not checked yet which flags it can evaluate: list again for their faults");

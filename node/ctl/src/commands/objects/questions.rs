@@ -39,7 +39,8 @@ impl Source {
 pub struct Get {
     #[command(flatten)]
     source: Source,
-    /// TYPE/NAME, a NAME that only one object has, or `rest` for what belongs to no object
+    /// The name of a flag or segment, TYPE/NAME if the name is ambiguous, or `rest` for the remaining fields of the
+    /// document
     #[arg(value_name = "ID", required = true)]
     ids: Vec<String>,
     /// Print the rules in words instead
@@ -56,7 +57,7 @@ pub struct Refs {
     /// Only references of this type, such as passes, fails or uses
     #[arg(long, value_name = "TYPE")]
     connection: Option<String>,
-    /// Follow the references on, to everything that a change can reach
+    /// Also follow indirect references, to show everything that a change can affect
     #[arg(long)]
     indirect: bool,
 }

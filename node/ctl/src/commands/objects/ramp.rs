@@ -32,7 +32,7 @@ pub struct Ramp {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     environment: EnvironmentName,
-    /// TYPE/NAME, or a NAME that only one object has
+    /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     id: String,
     /// One percentage, or rising ones joined by commas
@@ -58,7 +58,7 @@ pub struct Ramp {
     /// The time between the end of a run and the next one. A run also begins when the bake time ends
     #[arg(long, value_name = "TIME", default_value = "30s", requires = "run", value_parser = flags::up_to_an_hour)]
     every: Duration,
-    /// Kill a run after this time
+    /// Kill the command of --run if it takes longer than this
     #[arg(long, value_name = "TIME", default_value = "1m", requires = "run", value_parser = flags::up_to_a_day)]
     run_timeout: Duration,
     #[command(flatten)]
@@ -69,9 +69,9 @@ pub(super) async fn run(client: &Client, ramp: Ramp, output: Output) -> Result<(
     let usage = |text: &str| Err(CommandError::new(Kind::Usage, text).into());
     match (&ramp.steps[..], ramp.run.as_deref().zip(ramp.bake)) {
         (&[share], None) => set(client, ramp, share, output).await,
-        (_, None) => {
-            usage("several steps need a check: add --bake TIME and --run CMD, or write one share, as 12.5")
-        }
+        (_, None) => usage(
+            "several steps need a check: add --bake TIME and --run CMD, or write one percentage, as 12.5",
+        ),
         (steps, Some(_)) if steps.contains(&0.0) || !steps.is_sorted_by(|lower, higher| lower < higher) => {
             usage("the steps must be above 0, and rise: write them as 1,10,50,100")
         }
@@ -183,7 +183,7 @@ async fn guard(
                 format!("not in time: {id} stays at {share} %, without a check; {}", who_has(&launch.flag));
             let obstacle = launch.obstacle.map(|obstacle| format!("{obstacle}; ")).unwrap_or_default();
             CommandError::new(Kind::NotInTime, message)
-                .hint(format!("{obstacle}the same command goes on from there"))
+                .hint(format!("{obstacle}the same command continues from there"))
         }
     };
     Err(error.into())

@@ -21,12 +21,12 @@ pub struct Try {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
     environment: EnvironmentName,
-    /// TYPE/NAME, or a NAME that only one object has
+    /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME
     id: String,
     /// The user's attributes. `id` is the user id in every format
     #[arg(value_name = "ATTRIBUTE=VALUE", value_parser = attribute)]
     attributes: Vec<Attribute>,
-    /// Also try the unpublished objects in this file, which `set` would take
+    /// Evaluate with the unpublished definitions in this file, which has the format of `set`
     #[arg(long, value_name = "FILE|-")]
     with: Option<String>,
 }

@@ -61,7 +61,7 @@ pub(crate) async fn follow(
             }
             Ok(TicketState::Waiting) => String::new(),
             Ok(TicketState::Paused) => {
-                format!("the change is paused: `meridian queue resume {at}` lets it go on")
+                format!("the change is paused: `meridian queue resume {at}` lets it continue")
             }
             Err(error) if error.is_retryable() => format!("still waiting: {error}"),
             Err(error) => {

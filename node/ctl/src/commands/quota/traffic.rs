@@ -31,7 +31,7 @@ pub(super) async fn of(client: &Client, project: Option<&str>) -> Traffic {
     let mut traffic = match client.describe_cluster().await {
         Ok(described) => described.traffic.map_or_else(older, Traffic::from),
         Err(error) if is_upgrade_needed(&error) => older(),
-        Err(error) => missing(format!("no node has told the traffic: {error}")),
+        Err(error) => missing(format!("no node has reported its traffic: {error}")),
     };
     traffic.sources.retain(|source| project.is_none() || project_of(source) == project);
     traffic

@@ -47,7 +47,7 @@ pub struct CheckArgs {
     /// The time between the end of a run and the next one. A run also begins when the bake time ends
     #[arg(long, value_name = "TIME", default_value = "30s", value_parser = flags::up_to_an_hour)]
     every: Duration,
-    /// Kill a run after this time
+    /// Kill the command of --run if it takes longer than this
     #[arg(long, value_name = "TIME", default_value = "1m", value_parser = flags::up_to_a_day)]
     run_timeout: Duration,
     /// Check the rollout of this version [default: the last rollout]
@@ -56,7 +56,8 @@ pub struct CheckArgs {
     /// Exit with 11 after this time [default: the sum of the bake times and 10 minutes]
     #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
     wait_for: Option<Duration>,
-    /// Let a failure also abort a rollout that only stops flags or moves users toward their safe values
+    /// Let a failure also abort a mitigation, which is a rollout that only stops flags or moves users toward their safe
+    /// values
     #[arg(long)]
     abort_retreats: bool,
     /// Also check each later rollout that requires this check, until interrupted

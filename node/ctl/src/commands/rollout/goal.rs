@@ -30,7 +30,7 @@ impl FromStr for Goal {
             (_, Some(percent @ 0.0..=100.0)) => {
                 Ok(Self::Clients { per_million: (percent * 1e4).round() as u64 })
             }
-            _ => Err("write stage, regions, done, or a share of the clients up to 100%: clients:99%"),
+            _ => Err("write stage, regions, done, or a percentage of the clients up to 100%: clients:99%"),
         }
     }
 }

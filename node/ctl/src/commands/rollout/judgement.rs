@@ -155,7 +155,7 @@ impl Watch {
             Ok(results.after(format!("{}; {clients}{warnings}", self.arrived(&progress, &count))))
         } else {
             let why = match state {
-                State::Baking => format!("; the rollout goes on: {position}"),
+                State::Baking => format!("; the rollout continues: {position}"),
                 State::Paused => format!("; the rollout waits: {position}"),
                 _ if progress.in_all_regions => String::new(),
                 _ => format!("; not all regions are known to serve version {}", self.version),
@@ -361,8 +361,8 @@ mod tests {
     fn wait_says_all_only_without_a_silent_node() {
         assert_eq!(
             waited("done", State::Done, true, 1_000).result.ok().unwrap(),
-            "done: shop/live version 42 is served; version 42 was sent to 1000 of 1000 connected clients; node 5 in eu-west does not \
-             answer, so its clients may lack it"
+            "done: shop/live version 42 is served; version 42 was sent to 1000 of 1000 connected clients; node 5 \
+             in eu-west does not answer, so its clients may not have it"
         );
     }
 

@@ -57,7 +57,7 @@ pub enum PolicyCommand {
     Remove {
         /// The policy
         name: Name,
-        /// Remove `default`, although environments then publish to all regions at once
+        /// Remove `default`, although environments then publish to all regions immediately
         #[arg(long)]
         force: bool,
         #[command(flatten)]
@@ -83,7 +83,7 @@ pub(super) async fn run(client: &Client, command: PolicyCommand, output: Output)
             if let Some(name) = name.filter(|_| policies.is_empty()) {
                 let message = match name.as_str() {
                     "now" => {
-                        "policy now has no settings: it is built in, and publishes to all regions at once"
+                        "policy now has no settings: it is built in, and publishes to all regions immediately"
                             .to_owned()
                     }
                     _ => format!("there is no policy {name}"),
@@ -130,7 +130,7 @@ pub(super) async fn choose(
         }
     }
     let summary = match policy {
-        None => "all regions at once".to_owned(),
+        None => "all regions immediately".to_owned(),
         // The choice is committed. A look-up that fails only shortens the answer.
         Some(base) => {
             let stored = policies(client, Some(name)).await.ok().and_then(|mut policies| policies.pop());
@@ -240,8 +240,10 @@ impl Policy {
         parts.extend(self.confirm.then(|| "each waits for `rollout advance`".to_owned()));
         let guards = pairs(self.guards.iter().filter(|(_, mode)| *mode != "on"));
         parts.extend((!guards.is_empty()).then(|| format!("guards {guards}")));
-        parts.extend((self.switches == "now").then(|| "switches go at once".to_owned()));
-        parts.extend((self.switches == "stops").then(|| "stops to the safe value go at once".to_owned()));
+        parts.extend((self.switches == "now").then(|| "enabling and disabling skip the stages".to_owned()));
+        parts.extend(
+            (self.switches == "stops").then(|| "kill switches to the safe value skip the stages".to_owned()),
+        );
         parts.join("; ")
     }
 
@@ -274,7 +276,7 @@ impl View for Policy {
         let everywhere = after(self.stages.len().saturating_sub(usize::from(self.other_regions.is_empty())));
         let change = match self.switches {
             "now" => "a change, unless it is a switch,",
-            "stops" => "a change, unless it is such a stop,",
+            "stops" => "a change, unless it is such a kill switch,",
             _ => "a change, also of one flag,",
         };
         writeln!(

@@ -64,8 +64,8 @@ pub struct Settings {
     /// service-level [default: on]
     #[arg(long, value_name = "[SIGNAL=]MODE", value_delimiter = ',')]
     pub guard: Vec<String>,
-    /// How a change that only switches flags goes out: staged, now, or stops, with which only a stop to the flag's safe
-    /// value skips the stages [default: staged]
+    /// How a change that only turns flags on or off is delivered. With `staged` it goes through the stages, with `now`
+    /// it skips them, and with `stops` only a kill switch to the flag's safe value skips them [default: staged]
     #[arg(long, value_name = "HOW")]
     pub switches: Option<String>,
     /// A limit of the checks at publish, e.g. growth-percent=100. `policy show` lists them

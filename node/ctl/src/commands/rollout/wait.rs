@@ -29,13 +29,14 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 
 #[derive(Clone, Copy, Debug, Args)]
 pub struct WaitArgs {
-    /// Wait until the first stage serves the version (stage), all regions do (regions), that percentage of the
-    /// connected clients has it too (clients:99%), or the last stage has baked (done, the default). Exits with 13
-    /// if the rollout is reverted, aborted or superseded. Without stages, done also exits with 13 if clients reject the version
+    /// Wait until the change has arrived. The default, `done`, waits until the last stage has baked. `stage` waits for
+    /// the first stage, `regions` for all regions, and `clients:99%` also for that percentage of the connected clients.
+    /// Exits with 13 if the rollout is reverted, aborted or superseded. Without stages, `done` also exits with 13 if
+    /// clients reject the version
     #[arg(long, value_name = "WHAT", num_args = 0..=1, default_missing_value = "done")]
     wait: Option<Goal>,
-    /// Wait at most this long, then list the laggards and exit with 11 [default: the sum of the bake times and 10
-    /// minutes]
+    /// Wait at most this long, then list what is still behind and exit with 11 [default: the sum of the bake times and
+    /// 10 minutes]
     #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
     wait_for: Option<Duration>,
 }

@@ -33,7 +33,7 @@ const OBJECTIVES: [(&str, &str, &str); 6] = [
     ("reads", "MeridianReadsFail", "answers to readers fail"),
     ("latency", "MeridianReadsSlow", "reads are answered late"),
     ("freshness", "MeridianStale", "nodes miss what was committed"),
-    ("propagation", "MeridianReleasesLate", "releases reach readers late"),
+    ("propagation", "MeridianReleasesLate", "new versions reach clients late"),
     ("reachability", "MeridianRegionUnreachable", "the region does not answer others"),
     ("changes", "MeridianChangesFail", "changes cannot be made"),
 ];
@@ -289,7 +289,7 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             ),
             "0m",
             TICKET,
-            "an environment does not follow its source, so a kill switch there may not arrive",
+            "an environment does not follow its source, so turning a flag off there may have no effect",
         ),
         alert(
             "MeridianRolloutReverted",

@@ -103,7 +103,7 @@ pub(super) const NODE_ALERTS: &[NodeAlert] = &[
         expr: "max_over_time(meridian_rival_nodes[1m]) > 0",
         lasts: "1m",
         severity: PAGE,
-        summary: "has found another history of its cluster, so a stop may miss clients",
+        summary: "has found another history of its cluster, so a kill switch may miss clients",
     },
     NodeAlert {
         name: "MeridianEntriesLost",

@@ -134,7 +134,7 @@ impl Outlook {
         let mut diagnoses = Vec::from_iter(self.edges.iter().filter_map(Edge::diagnosis));
         let connected = self.edge_count.saturating_sub(diagnoses.len());
         if diagnoses.len() > MAX_EDGES_SHOWN {
-            let seen = format!("{} more are silent or stale", diagnoses.len() - MAX_EDGES_SHOWN);
+            let seen = format!("{} more are unreachable or stale", diagnoses.len() - MAX_EDGES_SHOWN);
             diagnoses.truncate(MAX_EDGES_SHOWN);
             diagnoses.push(warning(
                 "edges",
@@ -186,7 +186,7 @@ impl Outlook {
 impl Edge {
     fn health(&self) -> String {
         match (self.silent_ms, self.stale, self.staleness_ms) {
-            (Some(silent_ms), ..) => format!("silent for {}", span(silent_ms)),
+            (Some(silent_ms), ..) => format!("unreachable for {}", span(silent_ms)),
             (None, true, Some(staleness_ms)) => format!("stale for {}", span(staleness_ms)),
             (None, true, None) => "stale".to_owned(),
             (None, false, _) => "connected".to_owned(),

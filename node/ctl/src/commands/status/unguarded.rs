@@ -52,7 +52,7 @@ pub(super) fn write(switches: &[Switch], now_ms: u64, to: &mut dyn Write) -> io:
         let first =
             if *state_version < STOPS_STATE_VERSION { "`meridian upgrade finish` and then " } else { "" };
         format!(
-            "note: a write can undo a kill switch of {environment} ({}): {}; to make it stay, run \
+            "note: a publish can turn on a disabled flag of {environment} ({}): {}; to make it stay, run \
              {first}`meridian flag stop {environment} {} --now --reason TEXT`",
             age(now_ms, pin.time_ms),
             pin.text,

@@ -45,7 +45,7 @@ fn check_operators(expression: &Expression<'_>, path: &Path<'_>, findings: &mut 
                 if members.len() == 1 {
                     check_operation(key, value, path, findings);
                 } else if arity(key).is_some() {
-                    let text = format_args!("an operator must be the only member of its object");
+                    let text = format_args!("an operator must be the only field of its object");
                     findings.warning(rule::FLAGD_WRONG_ARGUMENT, path, text);
                 }
                 check_operators(value, path, findings);

@@ -21,7 +21,8 @@ pub(super) fn check(project: &Members<'_>, findings: &mut Findings) {
         match &**key {
             "hashed_sdk_key_used" => {
                 let text = format_args!(
-                    "legacy SDKs refuse the whole project with any other key, so nodes do not serve this member to SDKs: remove it"
+                    "legacy SDKs refuse the whole project with any other key, so nodes do not serve this field \
+                     to SDKs: remove it"
                 );
                 findings.warning(DOCUMENT_NOT_PORTABLE, path, text);
             }

@@ -40,7 +40,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         names_variants: false,
         sets_otherwise: true,
         falls_through: false,
-        rest: "Users outside of a rule's share get what everybody else gets. Later rules are not tried for them.",
+        rest: "Users outside of a rule's percentage get what everybody else gets. Later rules are not tried for them.",
         max_targets: None,
         max_segment_rules: None,
     },

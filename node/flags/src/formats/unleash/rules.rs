@@ -26,7 +26,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         names_variants: false,
         sets_otherwise: false,
         falls_through: true,
-        rest: "Users outside of a rule's share go on to the next rule.",
+        rest: "Users outside of a rule's percentage continue to the next rule.",
         max_targets: Some(1),
         max_segment_rules: Some(1),
     },

@@ -72,7 +72,7 @@ fn check_stickiness(owner: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
     let Some(word) = owner.member("stickiness").and_then(Node::string) else { return };
     if let Some(name) = meant(&word, BUILT_IN).filter(|name| *name != word) {
         let text = format_args!(
-            "SDKs take {} for a member of the context, which users may lack: write \"{name}\"",
+            "SDKs take {} for a field of the context, which users may not have: write \"{name}\"",
             Quoted(&word)
         );
         findings.warning(RULES.unknown_value, &path.key("stickiness"), text);

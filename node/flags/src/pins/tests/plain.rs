@@ -170,8 +170,8 @@ fn copy_into_an_entry_invents_no_false() {
 fn copy_takes_a_new_true_only_where_it_knows_the_flag() {
     let to = index(r#"{"db":{"port":1}}"#);
     for (id, source, expected) in [
-        ("entry/db", r#"{"tls":true}"#, "lacks the switch or setting tls in entry/db"),
-        ("entry/db", r#"{"tls":{"enabled":true}}"#, "lacks the switch or setting tls in entry/db"),
+        ("entry/db", r#"{"tls":true}"#, "does not have the switch or setting tls in entry/db"),
+        ("entry/db", r#"{"tls":{"enabled":true}}"#, "does not have the switch or setting tls in entry/db"),
         ("entry/db", r#"{"tls":false}"#, r#"{"tls":false}"#),
         ("entry/db", r#"{"a":{"enabled":true,"meridianSafeValue":false}}"#, r#""enabled":false"#),
         ("entry/new", r#"{"enabled":true,"tls":true}"#, r#"{"enabled":false,"tls":true}"#),

@@ -8,9 +8,9 @@ fn config_invalid_value_is_refused_with_remedy() {
     refused("cluster_id", "", "is not a name");
     refused("node_id", "one", "whole number");
     refused("node_id", "-1", "whole number");
-    refused("node_id", "9", "not among the founders");
+    refused("node_id", "9", "not listed in founders");
     refused("role", "leader", "write voter or learner");
-    refused("role", "learner", "founders are the first voters");
+    refused("role", "learner", "the nodes in founders are the first voters");
     refused("advertise.grpc", "a", "is not host:port");
     refused("advertise.grpc", "0.0.0.0:7400", "cannot be dialled");
     refused("advertise.peer", "a:7401", "differs from the founders entry of this node (127.0.0.1:7401)");

@@ -253,7 +253,13 @@ impl<D: Destination> Forwarder<D> {
         self.metrics.dropped(DropReason::Refused, events);
         if self.loss_warning.is_due() {
             let to = self.destination.name();
-            tracing::warn!(why, events, to, "the {} refuses events for good: they are dropped", D::RECIPIENT);
+            tracing::warn!(
+                why,
+                events,
+                to,
+                "the {} refuses events permanently: they are dropped",
+                D::RECIPIENT
+            );
         }
     }
 

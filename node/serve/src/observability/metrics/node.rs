@@ -98,7 +98,7 @@ fn storage(out: &mut Scrape<'_>, handle: &Handle) -> fmt::Result {
     let help = "Restarts of Raft within this process, after a disk fault or a panic";
     out.counter("meridian_raft_restarts", help, storage.raft_restarts as f64)?;
     out.gauge("meridian_catalog_bytes", "Always 0; kept for existing dashboards", 0.0)?;
-    out.gauge("meridian_documents", "Documents of current and old releases", storage.documents as f64)?;
+    out.gauge("meridian_documents", "Documents of current and old versions", storage.documents as f64)?;
     let help = "Compressed size of the documents";
     out.gauge("meridian_documents_stored_bytes", help, storage.document_bytes as f64)?;
     out.gauge("meridian_catalog_blob_files", "Always 0; kept for existing dashboards", 0.0)?;

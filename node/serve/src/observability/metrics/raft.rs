@@ -17,8 +17,8 @@ pub(super) struct Raft(pub(super) Health);
 
 const FOLLOWER_METRICS: [(&str, &str); 3] = [
     ("meridian_raft_follower_answers", "On the leader: 1 if the follower responded within 2 s, else 0"),
-    ("meridian_raft_follower_lag_entries", "On the leader: log entries that the follower lacks"),
-    ("meridian_raft_follower_lag_bytes", "On the leader: size of the entries that the follower lacks"),
+    ("meridian_raft_follower_lag_entries", "On the leader: log entries that the follower is missing"),
+    ("meridian_raft_follower_lag_bytes", "On the leader: size of the entries that the follower is missing"),
 ];
 
 impl Collector for Raft {
@@ -46,7 +46,8 @@ impl Collector for Raft {
         let status = handle.status();
         let help = "Addresses of members at which another history of this cluster answers";
         out.gauge("meridian_rival_nodes", help, status.rivals.len() as f64)?;
-        let help = "1 for a day after this node, as the leader, has found that the voter lacks entries which it had acknowledged";
+        let help = "1 for a day after this node, as the leader, has found that the voter is missing entries \
+            which it had acknowledged";
         let reverted = status.reverted_voters.iter().map(|id| ([("node", id.to_string())], 1.0));
         out.gauges("meridian_raft_voter_lost_entries", help, reverted)?;
         let Flushes { counts, sum } = handle.flushes();

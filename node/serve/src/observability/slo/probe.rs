@@ -153,7 +153,7 @@ impl Prober {
                     target.endpoints.clear();
                 }
                 if !std::mem::replace(&mut target.is_inconclusive, true) {
-                    tracing::warn!(region, %error, "cannot tell whether this region answers readers");
+                    tracing::warn!(region, %error, "cannot determine whether this region answers readers");
                 }
             }
         }

@@ -70,7 +70,7 @@ async fn respond(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
         if access.checker.catch_up_unless_stale().await.is_err() {
             return match request.holds_values() {
                 true => Ok(StatusCode::NO_CONTENT.into_response()),
-                false => Err(Refusal::soon("this node may lack a change that the client has seen")),
+                false => Err(Refusal::soon("this node may be missing a change that the client has seen")),
             };
         }
         visible = access.look_now(&reader, 0).await?.0;

@@ -45,14 +45,14 @@ pub(super) fn nodes(directory: &Path) -> anyhow::Result<Vec<KnownNode>> {
 /// Does not load the file as a node would, because the files that it names may exist only on the node's machine.
 fn read(file: &Path) -> anyhow::Result<KnownNode> {
     let settings: Table = fs::read_to_string(file)?.trim_start_matches('\u{feff}').parse()?;
-    let text = |key| settings.get(key).and_then(Value::as_str).with_context(|| format!("it lacks {key}"));
-    let id = settings.get("node_id").and_then(Value::as_integer).context("it lacks node_id")?;
+    let text = |key| settings.get(key).and_then(Value::as_str).with_context(|| format!("it has no {key}"));
+    let id = settings.get("node_id").and_then(Value::as_integer).context("it has no node_id")?;
     let founders = settings.get("founders").and_then(Value::as_array);
     let founder = founders.into_iter().flatten().find(|founder| founder.get("node_id") == Some(&id.into()));
     let address = |key: &str| {
         let tables = [settings.get("advertise"), founder, settings.get("listen")];
         let address = tables.into_iter().find_map(|table| table?.get(key)?.as_str());
-        address.map(str::to_owned).with_context(|| format!("it lacks advertise.{key}"))
+        address.map(str::to_owned).with_context(|| format!("it has no advertise.{key}"))
     };
     let grpc = address("grpc")?;
     Ok(KnownNode {

@@ -126,7 +126,7 @@ impl Flag {
                 ))
                 .hint(edit);
             }
-            let error = CommandError::local(format!("{id} has no share to ramp, because {why}"));
+            let error = CommandError::local(format!("{id} has no percentage to ramp, because {why}"));
             if Share::of(&self.rules, Users::EveryoneElse).is_ok() {
                 error.hint(format!("--everyone-else keeps its rules, and ramps all other users; or {edit}"))
             } else {
@@ -178,13 +178,13 @@ impl Flag {
         let name = &self.name;
         Some(match share.condition() {
             None => format!(
-                "to release {name} gradually, first run {}; then enable it, and raise the percentage",
+                "to launch {name} gradually, first run {}; then enable it, and raise the percentage",
                 self.ramp_to_zero(at)
             ),
             // The rule may be for the staff, who should get the flag at once, or for a whole country.
             Some(_) => format!(
-                "enabling {name} gives it to those users at once, unless you first lower that percentage with \
-                 `flag ramp`; its option --everyone-else releases the flag gradually to all other users"
+                "enabling {name} gives it to those users immediately, unless you first lower that percentage \
+                 with `flag ramp`; its option --everyone-else gives the flag gradually to all other users"
             ),
         })
     }
@@ -216,7 +216,9 @@ impl Flag {
         let id = shell_word(&self.id);
         let percent = self.share(at).ok()?.percent();
         Some(if percent <= allowed_percent {
-            format!("{id} is {state}, so its share applies only after `meridian flag {command} {at} {id}`")
+            format!(
+                "{id} is {state}, so its percentage applies only after `meridian flag {command} {at} {id}`"
+            )
         } else {
             let lower = self.ramp_to_zero(at);
             format!(

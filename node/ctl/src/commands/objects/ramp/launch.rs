@@ -27,7 +27,7 @@ use crate::{findings, shell};
 const CONFLICTS: [&str; 4] =
     [reason::ROLLOUT_RUNNING, reason::ROLLOUT_MOVED, reason::VERSION_CONFLICT, reason::OBJECT_CONFLICT];
 
-const UNCHECKED: &str = "the share stays, without a check";
+const UNCHECKED: &str = "the percentage stays, without a check";
 
 pub(super) struct OnCluster<'a> {
     pub(super) client: &'a Client,
@@ -226,7 +226,9 @@ impl Launch for OnCluster<'_> {
             sleep(LOOK_INTERVAL).await;
         };
         if is_staged(&written) {
-            self.output.warn("the stop goes by stages, because the policy has changed since the start");
+            self.output.warn(
+                "the kill switch goes through the stages, because the policy has changed since the start",
+            );
         }
         self.tell(written);
         Ok(())

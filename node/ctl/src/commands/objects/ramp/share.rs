@@ -115,7 +115,7 @@ impl Share {
 }
 
 const NO_DEFAULT: &str = "it has no default for the other users";
-const NO_SAFE_VALUE: &str = "no meridianSafeValue tells which of its values is the new one";
+const NO_SAFE_VALUE: &str = "no meridianSafeValue says which of its values is the new one";
 
 /// Turns the default of a flag without rules into a rule at 0 % or 100 %.
 fn with_first_rule(rules: &Value) -> Result<Value, &'static str> {

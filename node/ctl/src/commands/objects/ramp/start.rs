@@ -30,7 +30,7 @@ fn steps_left(launch: &OnCluster<'_>, plan: &Plan<'_>) -> Result<Vec<f64>, Comma
     if flag.source != Origin::Unspecified {
         let owner = if flag.source == Origin::Mirror { "a mirror" } else { "`meridian apply`" };
         return Err(CommandError::local(format!("{owner} owns the flags of {at}"))
-            .hint("raise the share at the source, and let an alert stop the flag"));
+            .hint("raise the percentage at the source, and let an alert stop the flag"));
     }
     if share.is_guess && !flag.has_safe_value() {
         return Err(CommandError::local(format!(
@@ -84,10 +84,10 @@ async fn check_stop(launch: &OnCluster<'_>) -> Result<(), CommandError> {
     let doubts =
         [rule::STOP_GUESSED, rule::STOP_INVERTED, rule::STOP_UNFORCED, rule::STOP_UNGUARDED, rule::PIN_FULL];
     if let Some(doubt) = tried.warnings.iter().find(|warning| doubts.contains(&warning.rule.as_str())) {
-        return Err(CommandError::local(format!("a stop of {id} would not be safe: {}", doubt.message)));
+        return Err(CommandError::local(format!("stopping {id} would not be safe: {}", doubt.message)));
     }
     if is_staged(&tried) {
-        return Err(CommandError::new(Kind::NotAllowed, format!("this policy-only token cannot stop {id} at once"))
+        return Err(CommandError::new(Kind::NotAllowed, format!("this policy-only token cannot stop {id} immediately"))
             .hint("`meridian rollout policy set NAME --switches stops` allows that for a flag with a known safe value"));
     }
     let parsed = |json: &str| serde_json::from_str::<Value>(json).ok();
@@ -96,7 +96,7 @@ async fn check_stop(launch: &OnCluster<'_>) -> Result<(), CommandError> {
         None => Err(CommandError::local(format!("the node does not confirm that it can stop {id}"))
             .hint("upgrade all nodes, and run `meridian upgrade finish`")),
         Some(stop) if parsed(&stop.gives) == launched => Err(CommandError::local(format!(
-            "a stop of {id} would give all users the value that the ramp launches"
+            "stopping {id} would give all users the value that the ramp launches"
         ))
         .hint("set its meridianSafeValue to the other value")),
         Some(_) => Ok(()),

@@ -13,6 +13,7 @@
 //! | `status`, `wire` | errors and values as the admin API sends them |
 //! | [`rollout`] | the controller of rollouts, and its guards |
 //! | [`writes`] | the one way by which documents, objects and ID lists change |
+//! | `restored` | the notes about environments whose newest versions a restore may have lost |
 //! | [`backup`] | scheduled and manual backups |
 //! | `identity` | identity tokens of people and pipelines, and the calls to their issuers |
 
@@ -24,6 +25,7 @@ pub mod console;
 mod forwarder;
 pub mod http;
 mod identity;
+mod restored;
 pub mod rollout;
 mod status;
 #[cfg(test)]

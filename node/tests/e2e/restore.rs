@@ -85,12 +85,21 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
             http_get_with(&edge.listen.http.to_string(), CONFIG, &headers).unwrap().0 == 200
         });
         assert_eq!(get(&edge, CONFIG).1, lost);
+        let unpublished = "shop/live has not been published since the cluster was restored";
+        cluster.meridian(&["status", "--check"]).says(&["RESTORED: ", unpublished]);
+        assert!(cluster.meridian(&["doctor"]).stdout.contains(unpublished));
+        for line in [&["flag", "disable", "shop/live", "lost"][..], &["object", "get", "shop/live", "lost"]] {
+            let missed = cluster.meridian(line);
+            assert!(missed.stderr.contains("may have lost flags and kill switches"), "{missed:#?}");
+        }
 
         let began = Instant::now();
         let said =
             if document == "2" { cluster.meridian(&["apply", configs]) } else { cluster.publish(document) }
                 .ok();
         assert!(said.contains(&format!("versions continue at {next}")), "{said}");
+        assert!(said.contains("lifts any kill switch that was lost"), "{said}");
+        assert!(!cluster.meridian(&["status"]).ok().contains(unpublished));
         for mut lines in [of_node, of_edge] {
             assert_eq!(lines.find(|line| line.starts_with("id:")), Some(format!("id: {next}")));
         }

@@ -32,6 +32,9 @@ pub struct Status {
     /// Clients that ask with an expired or a lost key. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub denial_notes: Vec<String>,
+    /// Environments that have not been published since a restore. They do not make the cluster unhealthy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub restore_notes: Vec<String>,
     /// The members' certificates that end soon, the earliest first. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub certificate_notes: Vec<String>,
@@ -100,6 +103,7 @@ impl From<ClusterStatusResponse> for Status {
             policy_notes: seen("policies"),
             rejection_notes: seen("rejections"),
             denial_notes: seen("denials"),
+            restore_notes: seen("restore"),
             certificate_notes: seen("certificates"),
             placement: placement.unwrap_or_default(),
         }

@@ -12,7 +12,7 @@ use meridian_serve::observability::slo;
 
 use super::caller::Caller;
 use super::{drill, fleet, members};
-use crate::rollout;
+use crate::{restored, rollout};
 
 mod authority_checks;
 mod backup_checks;
@@ -34,8 +34,8 @@ use facts::{ClusterFacts, is_current};
 #[derive(Clone)]
 pub(crate) struct WholeStatus {
     of_cluster: ClusterStatusResponse,
-    /// The rollouts that are held or paused, the rejected versions, the denied clients, and the histories that fill a disk.
-    /// `None` stands for an environment that may be any.
+    /// The rollouts that are held or paused, the rejected versions, the denied clients, the restored environments, and the
+    /// histories that fill a disk. `None` stands for an environment that may be any.
     of_environments: Vec<(Option<EnvironmentRef>, Diagnosis)>,
 }
 
@@ -68,7 +68,9 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
     );
     let view = handle.catalog().view();
     let histories = history_checks::diagnoses(handle, &reports).await;
-    of_environments.extend(rollout::pauses(&view.directory).chain(histories).map(|(at, it)| (Some(at), it)));
+    let others =
+        rollout::pauses(&view.directory).chain(restored::diagnoses(&view.directory)).chain(histories);
+    of_environments.extend(others.map(|(at, it)| (Some(at), it)));
     let fleet = view.directory.fleet();
     let seen = ClusterFacts {
         reports: &reports,

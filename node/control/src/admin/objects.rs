@@ -12,11 +12,11 @@ use meridian_proto::admin::{
 };
 use meridian_serve::grpc::lookup;
 use meridian_serve::objects::answers::Question;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::caller::Caller;
 use super::releases::find_release;
-use crate::{status, wire};
+use crate::{restored, status, wire};
 
 pub(super) async fn list_objects(
     caller: &Caller,
@@ -79,8 +79,15 @@ async fn ask<Q: Question>(
     await_version(caller, at, version).await?;
     let release = find_release(caller, at, version)?;
     let objects = &caller.access().objects;
-    let answer = objects.answer(question, (release.format, release.digest), index(caller, &release)).await?;
-    Ok((release, answer))
+    let answer = objects.answer(question, (release.format, release.digest), index(caller, &release)).await;
+    match (answer, restored::preface(&caller.view()?.directory, at)) {
+        (Err(error), Some(preface)) if error.code() == Code::NotFound => Err(Status::with_details(
+            error.code(),
+            preface + error.message(),
+            error.details().to_vec().into(),
+        )),
+        (answer, _) => Ok((release, answer?)),
+    }
 }
 
 /// Catches up with the leader if the client names a version that this node does not have yet.

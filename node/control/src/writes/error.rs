@@ -19,7 +19,8 @@ pub(crate) enum WriteError {
     /// Findings that the operator can accept.
     #[error("{at} is left as it is, because {}", Vec::from_iter(.findings.iter().map(|it| &*it.message)).join("; "))]
     Unaccepted { at: EnvironmentRef, findings: Vec<Finding> },
-    /// `document` says for which of a rollout's two documents the change is refused. Empty without a rollout.
+    /// `document` says for which of a rollout's two documents the change is refused, or that a restore may have lost the
+    /// flag. It is usually empty.
     #[error("{document}{error}")]
     Object { error: ObjectError, document: String },
     /// `pins` is never empty. `unheld` is a stop among them that the document cannot hold.

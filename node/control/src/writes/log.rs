@@ -156,8 +156,8 @@ pub(super) fn gap_before(write: &Write, directory: &Directory, version: Version)
             let text = if floor == directory.version_floor() {
                 format!(
                     "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
-                     version take this one when their region serves it. A client whose key was lost gets nothing \
-                     until `meridian key create {} --import -` brings the key back",
+                     version take this one when their region serves it, which lifts any kill switch that was lost. \
+                     A client whose key was lost gets nothing until `meridian key create {} --import -` brings the key back",
                     write.at
                 )
             } else {

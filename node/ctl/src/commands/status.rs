@@ -199,6 +199,9 @@ impl View for Overview {
         for pause in &status.paused_rollouts {
             writeln!(to, "PAUSED: {}; `meridian doctor` names the remedy", clean(pause))?;
         }
+        for restored in &status.restore_notes {
+            writeln!(to, "RESTORED: {}; `meridian doctor` names the remedy", clean(restored))?;
+        }
         for mirror in &self.mirrors {
             writeln!(to, "MIRROR: {}", clean(&mirror.problem_line()))?;
         }

@@ -37,6 +37,8 @@ pub enum Subject {
     Pauses,
     /// The regions that rollout policies name.
     Policies,
+    /// Environments that have not been published since a restore or a recovery.
+    Restore,
 }
 
 impl Subject {
@@ -64,6 +66,7 @@ impl Subject {
             Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
             Self::Pauses => ("pauses", "doctor.md#pauses"),
             Self::Policies => ("policies", "add-and-remove-a-region.md"),
+            Self::Restore => ("restore", "restore-a-backup.md#5-repeat-what-was-lost"),
         }
     }
 
@@ -131,7 +134,7 @@ mod tests {
         use Subject::*;
         let of_cluster = [
             Founding, State, Quorum, Drill, Leader, Clocks, Votes, Redundancy, Members, Versions, Rollouts,
-            Policies, Staleness,
+            Policies, Staleness, Restore,
         ];
         let of_host = [Configuration, Listeners, Permissions, Certificates, Disk, Latency, Limits];
         let mut names = BTreeSet::new();

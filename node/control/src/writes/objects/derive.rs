@@ -20,6 +20,7 @@ use serde_json::Value;
 use super::counterparts::in_each_version;
 use super::resumes::Resumes;
 use super::stops;
+use crate::restored;
 use crate::writes::attempt::Attempt;
 use crate::writes::draft::{Draft, Edited};
 use crate::writes::faults::refuse_unreadable_values;
@@ -129,6 +130,7 @@ pub(super) async fn derive(
     let is_automatic = attempt.write.options.is_automatic;
     let accepted = attempt.write.options.accepted.clone();
     let keys = Keys::of(directory, at);
+    let restored = restored::preface(directory, at).unwrap_or_default();
     // This future is dropped when the client leaves or its deadline passes.
     let waiting = Arc::new(());
     let call = Arc::downgrade(&waiting);
@@ -151,6 +153,9 @@ pub(super) async fn derive(
                     // The stop of a nested flag outlasts its flag.
                     (Err(ObjectError::UnknownFlag { .. }), Some(id)) => {
                         Ok((id, Change::Resume(Resumption::NONE)))
+                    }
+                    (Err(error @ (ObjectError::Unknown(_) | ObjectError::UnknownFlag { .. })), _) => {
+                        Err(WriteError::Object { error, document: restored.clone() })
                     }
                     (resolved, _) => resolved.map_err(refused),
                 }

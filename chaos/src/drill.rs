@@ -180,6 +180,10 @@ impl Drill {
     /// Comes before the fault with this number in the plan.
     pub(crate) async fn prepare(&mut self, number: usize, planned: &Planned) -> anyhow::Result<()> {
         self.ways.check_alive()?;
+        // No fault ends a stream to an agent or an edge, so an application that never reconnects would pass.
+        if number == 0 {
+            self.ways.restart_agents_and_edges().await?;
+        }
         // A fault of a region would not meet the streams that an earlier fault has driven away.
         if planned.region.is_some() && number > 0 {
             self.ways.restart_balancers().await?;

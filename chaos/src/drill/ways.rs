@@ -38,6 +38,8 @@ struct Process {
     way: Way,
     /// The number of its SDKs that hold a stream.
     streams: usize,
+    /// For a client that reads from this host alone.
+    reader: Options,
     launch: Launch,
     child: Child,
 }
@@ -86,10 +88,11 @@ impl Ways {
                     key: &keys[sdk.family as usize],
                 };
                 let launch = site.launch(sdk.through, &token, report)?;
-                checks.push(until_it_serves(name.clone(), site.reader()?));
+                let reader = site.reader()?;
+                checks.push(until_it_serves(name.clone(), reader.clone()));
                 processes.insert(
                     name.clone(),
-                    Process { way: sdk.through, streams: 0, child: launch.spawn()?, launch },
+                    Process { way: sdk.through, streams: 0, reader, child: launch.spawn()?, launch },
                 );
             }
             processes.entry(name).and_modify(|process| process.streams += usize::from(sdk.poll_ms.is_none()));
@@ -107,17 +110,24 @@ impl Ways {
         Ok(())
     }
 
+    /// Ends the streams of their SDKs, as an upgrade of an agent or an edge does.
+    pub(super) async fn restart_agents_and_edges(&mut self) -> anyhow::Result<()> {
+        let others = self.0.iter_mut().filter(|(_, process)| process.way != Way::Balancer);
+        let restarts = others.map(async |(name, process)| {
+            process.restart().await?;
+            until_it_serves(name.clone(), process.reader.clone()).await?;
+            // An SDK that does not come back is no error of the run. The next stop does not reach it, which the report shows.
+            process.until_sdks_return().await
+        });
+        try_join_all(restarts).await.map(drop)
+    }
+
     /// Brings the balancers' clients back to their own region, because HAProxy moves no open connection.
     pub(super) async fn restart_balancers(&mut self) -> anyhow::Result<()> {
         for (name, process) in self.0.iter_mut().filter(|(_, process)| process.way == Way::Balancer) {
-            process.child.kill().await?;
-            process.child = process.launch.spawn()?;
-            let deadline = Instant::now() + RECONNECT_TIMEOUT;
-            while process.streams_to_nodes()? < process.streams {
-                if Instant::now() > deadline {
-                    bail!("the SDKs did not come back to {name} within {RECONNECT_TIMEOUT:?} of its restart");
-                }
-                sleep(POLL_INTERVAL).await;
+            process.restart().await?;
+            if !process.until_sdks_return().await? {
+                bail!("the SDKs did not come back to {name} within {RECONNECT_TIMEOUT:?} of its restart");
             }
         }
         Ok(())
@@ -125,16 +135,46 @@ impl Ways {
 }
 
 impl Process {
-    /// Counts the established connections from its host to a gRPC port.
-    fn streams_to_nodes(&self) -> anyhow::Result<usize> {
+    async fn restart(&mut self) -> anyhow::Result<()> {
+        self.child.kill().await?;
+        self.child = self.launch.spawn()?;
+        Ok(())
+    }
+
+    /// Returns whether all SDKs with a stream have reconnected in time.
+    async fn until_sdks_return(&self) -> anyhow::Result<bool> {
+        let deadline = Instant::now() + RECONNECT_TIMEOUT;
+        while self.connected_sdks()? < self.streams {
+            if Instant::now() > deadline {
+                return Ok(false);
+            }
+            sleep(POLL_INTERVAL).await;
+        }
+        Ok(true)
+    }
+
+    fn connected_sdks(&self) -> anyhow::Result<usize> {
         const ESTABLISHED: &str = "01";
-        let pid = self.child.id().context("the balancer has ended")?;
-        // Until `nsenter` has made way for the balancer, the process is on the harness's host.
-        if fs::read_to_string(format!("/proc/{pid}/comm"))?.trim() != balancer::PROGRAM {
+        let pid = self.child.id().context("the process has ended")?;
+        // Until `nsenter` has made way for the program, the process is on the harness's host.
+        if self.way == Way::Balancer
+            && fs::read_to_string(format!("/proc/{pid}/comm"))?.trim() != balancer::PROGRAM
+        {
             return Ok(0);
         }
+        let has_port = |address: &str, port: u16| address.ends_with(&format!(":{port:04X}"));
         let sockets = fs::read_to_string(format!("/proc/{pid}/net/tcp"))?;
-        Ok(sockets.matches(&format!(":{GRPC_PORT:04X} {ESTABLISHED} ")).count())
+        let of_sdks = sockets.lines().filter(|line| {
+            let [_, local, remote, ESTABLISHED, ..] = line.split_whitespace().collect::<Vec<_>>()[..] else {
+                return false;
+            };
+            match self.way {
+                // A stream has arrived only when the balancer has passed it on to a node.
+                Way::Balancer => has_port(remote, GRPC_PORT),
+                Way::Agent | Way::Edge => has_port(local, GRPC_PORT) || has_port(local, HTTP_PORT),
+            }
+        });
+        Ok(of_sdks.count())
     }
 }
 
@@ -207,21 +247,21 @@ impl Site<'_> {
         servers.collect()
     }
 
-    /// Returns a client that reads from this host alone.
-    fn reader(&self) -> anyhow::Result<Client> {
+    fn reader(&self) -> anyhow::Result<Options> {
         let address = self.cluster.network.host(self.cluster.sites[self.name]).address;
-        Ok(Client::new(Options {
+        Ok(Options {
             endpoints: vec![format!("https://{}:{GRPC_PORT}", host_name(self.name)).parse()?],
             resolver: Resolver::new(
                 move |_, port| async move { Ok(vec![SocketAddr::from((address, port))]) },
             ),
             token: Some(self.key.into()),
             ..self.cluster.operator_options([])
-        })?)
+        })
     }
 }
 
-async fn until_it_serves(name: String, reader: Client) -> anyhow::Result<()> {
+async fn until_it_serves(name: String, reader: Options) -> anyhow::Result<()> {
+    let reader = Client::new(reader)?;
     let deadline = Instant::now() + START_TIMEOUT;
     while let Err(error) = reader.get_config(GetConfigRequest::default()).await {
         if Instant::now() > deadline {

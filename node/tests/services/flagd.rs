@@ -180,3 +180,15 @@ async fn large_flag_set_goes_only_to_client_that_names_its_limit() {
     assert!(served.contains(&city) && !served.contains("$ref"));
     node.stop().await;
 }
+
+#[tokio::test]
+async fn flagd_rpc_mode_is_told_to_evaluate_in_process() {
+    let node = Node::start().await;
+    let mut client = tonic::client::Grpc::new(node.channel());
+    client.ready().await.unwrap();
+    let path = "/flagd.evaluation.v1.Service/ResolveBoolean".parse().unwrap();
+    let codec = meridian_proto::codec::Prost::<(), ()>::default();
+    let refused = client.unary(Request::new(()), path, codec).await.unwrap_err();
+    assert_eq!(refused.code(), Code::Unimplemented);
+    assert!(refused.message().contains("FLAGD_RESOLVER=in-process"), "{refused}");
+}

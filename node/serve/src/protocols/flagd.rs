@@ -58,6 +58,17 @@ const SELECTOR_HEADER: &str = "flagd-selector";
 const BY_FLAG_SET: &str = "flagSetId=";
 const BY_SOURCE: &str = "source=";
 
+/// The RPC mode is the providers' default, and they would report only that the method is unknown.
+pub(crate) fn refuse_rpc_mode(path: &str) -> Result<(), Status> {
+    if path.starts_with("/flagd.evaluation.") || path.starts_with("/schema.v1.") {
+        return Err(Status::unimplemented(
+            "Meridian does not serve flagd's RPC mode. Set the provider's resolver to in-process, for example with \
+             FLAGD_RESOLVER=in-process; see `meridian help flagd`",
+        ));
+    }
+    Ok(())
+}
+
 const FLAG_SET_NEEDS_KEY: &str = "the selector `flagSetId=…` needs an sdk key as `authorization: Bearer …`; a client that \
     cannot send one takes a key from `meridian key create --target FLAG_SET` as its selector";
 

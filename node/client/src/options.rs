@@ -3,9 +3,9 @@
 use std::time::Duration;
 
 use crate::dial::{Dialer, Keepalive};
+use crate::endpoint::MAX_REGION_BYTES;
 use crate::endpoint::Scheme;
 use crate::handshake_error::HandshakeFailure;
-use crate::endpoint::MAX_REGION_BYTES;
 use crate::{Endpoint, Error, Resolver, Secret, Tls};
 
 /// How to reach a cluster. Start from [`Options::new`] and change what differs.

@@ -1,12 +1,12 @@
 //! The gRPC stubs of an open connection.
 
-use meridian_proto::formats::CLIENT_REGION_METADATA;
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin_v2::admin_service_client::AdminServiceClient as AdminV2Client;
 use meridian_proto::admin_v2::sign_in_service_client::SignInServiceClient;
 use meridian_proto::codec::Prost;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{WatchConfigRequest, WatchConfigUpdate};
+use meridian_proto::formats::CLIENT_REGION_METADATA;
 use meridian_proto::relay::agent_service_client::AgentServiceClient;
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use tonic::client::Grpc;

@@ -220,7 +220,8 @@ async fn accept<S: Handler>(
                 continue;
             }
         };
-        is_idle &= !serves_loopback && accepted.as_ref().is_ok_and(|(_, from)| canonical(*from).ip().is_loopback());
+        is_idle &=
+            !serves_loopback && accepted.as_ref().is_ok_and(|(_, from)| canonical(*from).ip().is_loopback());
         let (socket, address) = match accepted {
             Ok((socket, address)) => (socket, canonical(address)),
             Err(_) => {

@@ -70,8 +70,8 @@ pub use agent::{Permit, TrackedAgent};
 pub use baselines::Baselines;
 pub use client_id::ClientId;
 pub(crate) use client_id::SESSION_IDS;
-pub(crate) use clients::{Renewer, renewal_margin};
 pub use clients::{Clients, Counted, Exposed, TrackedStream};
+pub(crate) use clients::{Renewer, renewal_margin};
 pub use denied::DeniedClient;
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
@@ -162,7 +162,8 @@ impl Uptake {
     #[cold]
     fn admitted_beside_refusals(&self, Client { environment, key, from }: Client<'_>) {
         let view = self.catalog.view();
-        let served = view.directory.key_by_id(key).and_then(|key| view.served_to(environment, key.kind, None));
+        let served =
+            view.directory.key_by_id(key).and_then(|key| view.served_to(environment, key.kind, None));
         if let (Some(served), Some(from)) = (served, from) {
             self.clients.admitted(u64::from_be_bytes(key.0), from.ip(), served.release.version);
         }

@@ -84,6 +84,7 @@ mod staleness;
 mod statsig;
 mod statsig_clients;
 mod stops;
+mod stream_deadlines;
 #[path = "../support/mod.rs"]
 mod support;
 mod systemd;
@@ -93,5 +94,6 @@ mod traffic;
 mod unleash;
 mod unsettled;
 mod upgrades;
+mod visitors;
 mod waits;
 mod wall_clock;

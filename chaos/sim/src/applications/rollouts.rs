@@ -14,7 +14,8 @@ use meridian_client::proto::admin::{
     RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest,
 };
 use meridian_client::proto::config::Format;
-use meridian_client::{Client, Error, Event, PublishOptions};
+use meridian_client::{Client, Config, Error, Event, PublishOptions};
+use meridian_replication::simulation;
 use tokio::time::sleep;
 
 use super::{PROJECT, Workload, exists};
@@ -129,10 +130,24 @@ async fn watch(workload: Workload, region: usize) {
                         .history
                         .record_violation(format!("a watch went back from version {held} to {version}"));
                 }
+                let home = workload.plan.regions()[region];
+                if is_early(home, &config) {
+                    let early = format!("a watch from {home} got version {version} before its region's stage");
+                    workload.history.record_violation(early);
+                }
                 held = version;
             }
             Ok(_) => {}
             Err(_) => sleep(Duration::from_millis(200)).await,
         }
     }
+}
+
+/// Whether the region still serves a lower version, according to a node that knows all that the sender knew.
+fn is_early(home: &str, config: &Config) -> bool {
+    let at = format!("{PROJECT}/{STAGED}").parse().expect("it is an environment");
+    let home = home.parse().expect("it is a name");
+    simulation::nodes().iter().filter(|node| node.view.revision >= config.freshness.revision).any(|node| {
+        node.view.directory.served(&at, &home).is_some_and(|served| served.version < config.release.version)
+    })
 }

@@ -27,7 +27,8 @@ pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Mess
     access.events.connected(&reader.environment, from);
     let headers = stamp_headers(&stamp, &visible);
     let coding = feed.coding();
-    let client = ClientId { timeout: client_timeout(caller.headers), ..ClientId::from_headers(caller.headers) };
+    let client =
+        ClientId { timeout: client_timeout(caller.headers), ..ClientId::from_headers(caller.headers) };
     let watch = Watch::new(access.clone(), reader, from, open, consistency, feed).tracked(from, client);
     // Boxed, because each message moves it.
     let messages = futures::stream::try_unfold(Box::new(watch), |mut watch| async {

@@ -119,7 +119,8 @@ impl Access {
         if *consistency != Consistency::default() {
             let kind = self.kind_of(reader);
             // Boxed, so that other readers do not pay for the size of this future.
-            Box::pin(self.checker.check_for(consistency, &reader.environment, kind, reader.home.as_ref())).await?;
+            Box::pin(self.checker.check_for(consistency, &reader.environment, kind, reader.home.as_ref()))
+                .await?;
         }
         self.look_now(reader, consistency.at_least_version).await
     }

@@ -362,7 +362,8 @@ impl Ledger {
         }
         for poller in self.pollers.values().filter(|poller| poller.state != Polling::Ended) {
             let Some(exposure) = poller.record.exposure_to(asked.rollout) else {
-                counts.awaited += u32::from(poller.state == Polling::Present && poller.record.is_awaited(version));
+                counts.awaited +=
+                    u32::from(poller.state == Polling::Present && poller.record.is_awaited(version));
                 continue;
             };
             if exposure.was_there {

@@ -51,11 +51,23 @@ impl Holds {
 impl Poll {
     pub fn of_agent(local: &LocalPoll, address: Option<IpAddr>) -> Self {
         let LocalPoll { session, has_session_id, names_version, version } = *local;
-        Self { session, has_session_id, holds: Holds::of(names_version, false), address, is_visitor: false, version }
+        Self {
+            session,
+            has_session_id,
+            holds: Holds::of(names_version, false),
+            address,
+            is_visitor: false,
+            version,
+        }
     }
 
     fn record(&self, now: u64) -> ClientRecord {
-        ClientRecord { began: now, address: self.address, is_visitor: self.is_visitor, ..ClientRecord::default() }
+        ClientRecord {
+            began: now,
+            address: self.address,
+            is_visitor: self.is_visitor,
+            ..ClientRecord::default()
+        }
     }
 
     /// A script that fetches once sends the same.

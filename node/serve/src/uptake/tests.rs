@@ -35,8 +35,14 @@ impl Node {
 
     fn poll_as(&self, key: u64, session: u64, has_session_id: bool, delivery: Delivery) {
         let at = &parse(SHOP).unwrap();
-        let poll =
-            Poll { session, has_session_id, holds: Holds::Current, address: None, is_visitor: false, version: delivery.version };
+        let poll = Poll {
+            session,
+            has_session_id,
+            holds: Holds::Current,
+            address: None,
+            is_visitor: false,
+            version: delivery.version,
+        };
         self.0.poll(at, key, || Some(Counted { at, id: key, is_canary: false }), poll, || delivery);
     }
 

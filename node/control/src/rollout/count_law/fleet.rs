@@ -329,7 +329,7 @@ impl World {
             Kind::Poller => {
                 let holds = Holds::of(client.holds > 0, client.holds < *version);
                 let poll = Poll {
-is_visitor: false,
+                    is_visitor: false,
                     session: name,
                     has_session_id: true,
                     holds,

@@ -54,7 +54,8 @@ impl Clients {
     /// Ends the streams that no other has continued in time.
     pub(crate) fn expire_renewals(&self) {
         let now = self.uptime_ms();
-        let expired: Vec<_> = self.renewals.lock().extract_if(.., |(_, expiry, _), _| *expiry < now).collect();
+        let expired: Vec<_> =
+            self.renewals.lock().extract_if(.., |(_, expiry, _), _| *expiry < now).collect();
         drop(expired);
     }
 }

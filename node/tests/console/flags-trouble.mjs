@@ -39,7 +39,7 @@ async function badInput({ page, meridian, tokenOf, step, open, control, press, s
   await control("textbox", "Name").fill("prices");
   await press("Create flag");
   await press("Add a rule");
-  const [values, share] = [control("combobox", "Values"), control("textbox", "Share in percent")];
+  const [values, share] = [control("combobox", "Values"), control("textbox", "Percentage of users")];
   await complaint(page, values, /value/i);
   await values.fill("Narnia");
   await sees(/Narnia/, page.locator(".problem"));
@@ -144,7 +144,7 @@ async function copies({ page, meridian, step, open, control, press, sees, publis
 async function colleagues({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
   step("an edit leaves a colleague's stop in force, and lifting the stop needs a tick");
   await open("web/staging", { id: "flag/prices" });
-  await control("textbox", "Share in percent").fill("25");
+  await control("textbox", "Percentage of users").fill("25");
   await meridian("flag", "disable", "web/staging", "prices", "--now", "--reason", "INC-812 <b>charges twice</b>");
   await sees("INC-812 <b>charges twice</b>");
   await press("Review and publish");
@@ -164,7 +164,7 @@ async function colleagues({ page, meridian, put, step, open, control, press, see
   for (const [description, way] of [["theirs", "Take theirs"], ["theirs again", "Put mine on top"]]) {
     await sees(way === "Take theirs" ? "Version 6 by" : "Version 7 by");
     await page.reload();
-    await control("textbox", "Share in percent").fill("30");
+    await control("textbox", "Percentage of users").fill("30");
     const document = JSON.parse(await meridian("get", "web/staging"));
     document.flags.prices.metadata.description = description;
     await put("web/staging", "flagd", JSON.stringify(document), "--message", `because of ${description}`);
@@ -216,17 +216,17 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
   const hint = page.getByText("skip the rules below");
   await press("Add a rule");
   await control("combobox", "Values").fill("de");
-  await control("textbox", "Share in percent").fill("10");
+  await control("textbox", "Percentage of users").fill("10");
   assert.equal(await hint.count(), 0, "the last rule hides none");
   await press("Add a rule");
   await sees("The other 90 % of these users skip the rules below", control("group", "Rule 1"));
   await inspect("flags-share-hint");
-  await control("textbox", "Share in percent").first().fill("100");
+  await control("textbox", "Percentage of users").first().fill("100");
   assert.equal(await hint.count(), 0);
   await press("Remove rule 2");
 
   step("the notice after a publish names a stop from after the review");
-  await control("textbox", "Share in percent").fill("25");
+  await control("textbox", "Percentage of users").fill("25");
   await press("Review and publish");
   await sees("25 % in DE", page.getByRole("dialog"));
   await meridian("flag", "stop", "web/eu", "sale", "--now", "--reason", "INC-30");

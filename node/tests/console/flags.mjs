@@ -122,7 +122,7 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
   await use("Add a rule");
   await type("Values", "Germany", "combobox");
   await tab.page.keyboard.press("Enter");
-  await type("Share in percent", "10");
+  await type("Percentage of users", "10");
   await tab.sees("10 % in DE", tab.page.locator(".effect .after"));
   await tab.control("group", "With your changes").waitFor();
   await inspect("flags-rules");
@@ -143,7 +143,7 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
   await publish(1, "launch");
   await usersGet("10 % in DE");
   await sdkAgrees("production", 10);
-  await type("Share in percent", "60");
+  await type("Percentage of users", "60");
   await use("Review and publish");
   await publish(2, "too bold");
   await usersGet("60 % in DE");
@@ -170,7 +170,7 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
   await sdkAgrees("production", 0);
   await use("Delete");
   await tab.sees("The document becomes empty");
-  await use("Go on anyway");
+  await use("Continue anyway");
   await publish(5, "not needed");
   await tab.sees("It does not exist here");
   await tab.page.close();

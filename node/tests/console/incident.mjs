@@ -59,7 +59,7 @@ async function queue({ meridian, step, open, control, press, sees, publish, insp
   step("a queued change shows before and after, and is withdrawn for a correction");
   await open("bank/live", { id: "flag/banner" });
   const review = async (share) => {
-    await control("textbox", "Share in percent").fill(share);
+    await control("textbox", "Percentage of users").fill(share);
     await press("Review and publish");
   };
   const queued = control("region", "Queued change");
@@ -98,10 +98,10 @@ async function undo({ page, cluster, meridian, step, control, press, sees, inspe
   step("an undo, by hand or from the history, offers the abort and no queue");
   async function offersOnlyTheAbort() {
     await sees("An undo would wait until all regions have that version");
-    await sees("It also takes back the changes of tips");
+    await sees("It also undoes the changes of tips");
     assert(!(await page.locator("#publish").isVisible()));
   }
-  await control("textbox", "Share in percent").fill("10");
+  await control("textbox", "Percentage of users").fill("10");
   await press("Review and publish");
   await offersOnlyTheAbort();
   await press("Discard the change of pay");

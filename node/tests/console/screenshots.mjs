@@ -75,7 +75,7 @@ async function flags({ cluster, meridian, put, newTab, tokenOf, directory }) {
   const rule = control("group", "Rule 2");
   await control("combobox", "Values", rule).fill("Austria");
   await page.keyboard.press("Enter");
-  await control("textbox", "Share in percent", rule).fill("25");
+  await control("textbox", "Percentage of users", rule).fill("25");
   await sees("25 % in", page.locator(".effect .after"));
   await control("combobox", "Country").fill("Austria");
   await control("textbox", "Email").fill("eva@mail.example");

@@ -93,7 +93,7 @@ fn mirror_withdraws_a_launch_that_its_source_takes_back() {
     poll([50, 50], [50, 50], 2);
     poll([60, 50], [50, 50], 2);
     poll([10, 50], [10, 50], 2);
-    assert_eq!(rollout(&at)["reason"], "taken back at the source");
+    assert_eq!(rollout(&at)["reason"], "rolled back at the source");
     poll([50, 50], [50, 50], 4);
     poll([30, 0], [30, 0], 6);
     // This rollout also has a retreat, so it goes on.

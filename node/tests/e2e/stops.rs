@@ -422,7 +422,7 @@ fn stop_blocks_no_pipeline_and_git_ends_no_stop() {
     staged.run("apply DIR").ok();
     assert_eq!(staged.cluster.version(&staged.environment), version);
     let drift = staged.run("drift DIR").stdout;
-    assert!(drift.contains("only stops differ") && drift.contains("stopped entry/cart"), "{drift}");
+    assert!(drift.contains("only stopped flags differ") && drift.contains("stopped entry/cart"), "{drift}");
 
     staged.write(file, staged.served());
     staged.run("apply DIR").ok();

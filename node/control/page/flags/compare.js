@@ -32,7 +32,7 @@ export function compare(source, destination, ids = []) {
  * @param {boolean} activates Whether a flag that is new there, and active in the source, is switched on.
  */
 export async function copy(source, destination, ids, activates) {
-  if (ids.length > MAX_COPIES) throw new Error(`choose at most ${MAX_COPIES} at once`);
+  if (ids.length > MAX_COPIES) throw new Error(`choose at most ${MAX_COPIES} at a time`);
   // One request, because the node numbers the segments that come along.
   const { copies = [], differing = [], differences, destination_version: version, format } = await compare(source, destination, ids);
   const note = differing.length > 0 ? notCopied(differing) : "";

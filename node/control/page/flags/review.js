@@ -48,7 +48,7 @@ export function resumeInDoubt(page) {
  * @type {(change: Change) => string} */
 function idleText(change) {
   if (change.resume) return "Users get the same as now.";
-  return isStop(change) ? "Users get this already. The stop keeps it so." : "This is so already.";
+  return isStop(change) ? "Users get this already. The kill switch keeps it that way." : "This is so already.";
 }
 
 async function becomePublisher() {
@@ -358,7 +358,7 @@ class Review {
     if (remedies.includes("abort")) return this.showUndo();
     /** @type {(fields: object) => HTMLElement} */
     const goOn = (fields) =>
-      button("Go on anyway", () => {
+      button("Continue anyway", () => {
         Object.assign(this.#overrides, fields);
         this.check();
       });
@@ -458,10 +458,10 @@ class Review {
     if (this.isDraft) environment.remember("reason", "");
     if (queued) return this.conclude(`Queued. ${timing(outcome)}`);
     const stops = outcome.stops ?? [];
-    if (!release && stops.length > 0) return this.conclude("The stop is in force. Users get the same as before.");
+    if (!release && stops.length > 0) return this.conclude("The flag is stopped. Users get the same as before.");
     if (!release && outcome.warnings.some(({ rule }) => rule === "stop/waits"))
       return this.conclude("The flag stays stopped in each region until the running rollout reaches it.");
-    if (!release && changes.some(({ resume }) => resume)) return this.conclude("The stop has ended. Users get the same as before.");
+    if (!release && changes.some(({ resume }) => resume)) return this.conclude("The flag is resumed. Users get the same as before.");
     if (!release) return this.conclude("All of this is so already. Nothing was published.");
     const stopped =
       changes.every(isStop) &&

@@ -38,5 +38,5 @@ export function alsoTakenBack({ carries = [], carries_total = 0 }, ids) {
   const named = others.slice(0, MAX_NAMED).map(nameOf);
   const more = others.length - named.length + carries_total - carries.length;
   if (more > 0) named.push(`${count(more)} more`);
-  return named.length > 0 ? `It also takes back the changes of ${list(named)}.` : "The rollout changes nothing else.";
+  return named.length > 0 ? `It also undoes the changes of ${list(named)}.` : "The rollout changes nothing else.";
 }

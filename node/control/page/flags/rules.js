@@ -203,7 +203,7 @@ function partLine(form, part, path, remove) {
     inputmode: "decimal",
     autocomplete: "off",
     value: String(part.share),
-    "aria-label": "Share in percent",
+    "aria-label": "Percentage of users",
     "data-key": `${path}.share`,
     oninput: () => {
       save(part, { share: shareOf(share.value) });

@@ -47,7 +47,7 @@ export function safeValueField({ model, abilities, save }) {
         "data-key": "safe_value",
         oninput: (event) => keep(event.target.value),
       });
-  return h("div", { class: "holder" }, h("label", { class: "field" }, "Safe value, which a stop gives", control));
+  return h("div", { class: "holder" }, h("label", { class: "field" }, "Safe value, served while stopped", control));
 }
 
 /** A new flag that starts with its safe value.

@@ -120,8 +120,8 @@ function providerChoice({ environment, watch }, alternatives) {
   /** @param {Alternative} alternative */
   const choose = ({ fractional_hash, providers }) => {
     const text = JSON.stringify({ metadata: { fractionalHash: fractional_hash } });
-    const effect = fractional_hash === "text" ? "No user moves." : "Users of browsers and other OFREP clients move to these shares too.";
-    const note = `For all flags of ${environment.name}, nodes assign shares as in ${providers}. ${effect}`;
+    const effect = fractional_hash === "text" ? "No user moves." : "Users of browsers and other OFREP clients are reassigned too.";
+    const note = `For all flags of ${environment.name}, nodes assign variants as in ${providers}. ${effect}`;
     environment.setChange(SETTINGS, {
       id: SETTINGS,
       name: "Provider",
@@ -139,7 +139,7 @@ function providerChoice({ environment, watch }, alternatives) {
       h(
         "small",
         {},
-        "flagd's providers put this user into different shares. That for Java matches neither. Which do your applications use?",
+        "flagd's providers give this user different variants. The one for Java matches neither. Which do your applications use?",
       ),
       h("div", { class: "buttons" }, buttons),
     )

@@ -49,7 +49,7 @@ export class Watch extends EventTarget {
     if (this.error?.status === 401) return `Your sign-in has ended. What you see is from ${clock(this.#answeredAt)}.`;
     if (this.error) return `${sentence(this.error.message)} What you see is from ${clock(this.#answeredAt)}.`;
     const { stale, text } = this.news.freshness;
-    return stale ? `${sentence(text.replace(/\.$/, ""))} Without a leader nothing can be published, not even a stop.` : "";
+    return stale ? `${sentence(text.replace(/\.$/, ""))} Without a leader nothing can be published, not even a kill switch.` : "";
   }
 
   /** Apart from the poll of the objects, because a silent member delays it by a second. */

@@ -41,7 +41,7 @@ struct Step {
 async fn change(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, mut query, body } = call;
     let webhook = Webhook::of(&mut query)?;
-    query.finish("action, and reason and version with it; a stop has id instead of version")?;
+    query.finish("action, and reason and version with it; action=stop has id instead of version")?;
     let is_webhook = webhook.is_some();
     let Step { action, reason, version, stage, request_id } = match webhook {
         None => gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice::<Step>(bytes)).await?,
@@ -126,7 +126,8 @@ impl Webhook {
             "stop" => {
                 let id = query.text("id").filter(|id| !id.is_empty());
                 Brake::Stop {
-                    id: id.ok_or_else(|| Status::invalid_argument("a stop names its flag: add id=NAME"))?,
+                    id: id
+                        .ok_or_else(|| Status::invalid_argument("action=stop needs a flag: add id=NAME"))?,
                 }
             }
             _ => {

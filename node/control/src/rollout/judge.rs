@@ -255,7 +255,7 @@ impl Evidence<'_> {
         let (id, sessions) = sessions.into_iter().find(|(_, sessions)| sessions.len() >= 2)?;
         let name = id.split_once('/').map_or(id, |(_, name)| name);
         Some(format!(
-            "at least {} applications ask for {name:?}, which version {version} lacks",
+            "at least {} applications ask for {name:?}, which is not in version {version}",
             sessions.len()
         ))
     }

@@ -116,7 +116,7 @@ pub(crate) enum Conflict {
     )]
     PinsOff,
     #[error(
-        "a stop with a value needs state version 5: run `meridian upgrade finish`, or use \
+        "a kill switch with a value needs state version 5: run `meridian upgrade finish`, or use \
          `meridian flag set {0} FILE --now --reason TEXT`"
     )]
     StopValueOff(EnvironmentRef),

@@ -116,7 +116,7 @@ fn with_pin_hint(error: Error, keep: &str) -> CommandError {
             format!("{keep}to undo the pinned change and any kill switch on it, add:{over}")
         }
         _ => format!(
-            "{keep}to undo the pinned changes and stops, add --over ID for each object, or end the pins with \
+            "{keep}to undo the pinned changes and kill switches, add --over ID for each object, or end the pins with \
              `meridian pin remove PROJECT/ENV ID --reason TEXT`"
         ),
     };

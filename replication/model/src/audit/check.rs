@@ -24,7 +24,7 @@ pub struct ChainError {
 pub enum Fault {
     #[error("is missing")]
     Missing,
-    #[error("was changed: its hash is not the one that the chain goes on with")]
+    #[error("was changed: its hash is not the one that the chain continues with")]
     Changed,
     /// The bytes do not decode, or carry another sequence number.
     #[error("was changed: it cannot be read")]

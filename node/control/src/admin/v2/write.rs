@@ -72,7 +72,7 @@ pub(super) fn changes(objects: pb::Objects) -> Result<Vec<NamedChange>, Status> 
         }
         if value.is_some() && (content.is_some() || active != Some(false)) {
             return Err(Status::invalid_argument(
-                "only a stop has a value: set active to false, and no content",
+                "only a kill switch has a value: set active to false, and no content",
             ));
         }
         let edit = |kind, json| ObjectChange::Edit(Edit { kind, json, active });

@@ -306,7 +306,8 @@ fn silent_node_is_a_laggard_and_holds_only_the_wait_for_all_clients_for_a_time()
 #[test]
 fn missing_name_holds_from_second_session() {
     let mut case = Case::new();
-    let held = r#"hold missing-name: at least 2 applications ask for "old_banner", which version 42 lacks"#;
+    let held =
+        r#"hold missing-name: at least 2 applications ask for "old_banner", which is not in version 42"#;
     for (environment, session, expected) in
         [(SHOP, 1, "advance"), (SHOP, 1, "advance"), ("a/b", 2, "advance"), (SHOP, 2, held)]
     {

@@ -14,7 +14,7 @@ use crate::writes::attempt::{Attempt, Prepared};
 use crate::writes::rollback::prepare_rollback;
 use crate::writes::{Effect, NamedChange, Options, To, What, Write, WriteError};
 
-const REASON: &str = "taken back at the source";
+const REASON: &str = "rolled back at the source";
 
 /// The changes of the running rollout, as the source sees them now.
 #[derive(Default)]
@@ -52,7 +52,7 @@ pub(super) async fn prepare_take_back(
     } else {
         prepare_abort(attempt).await?
     };
-    let text = format!("the source has taken back a change of version {}", running.version);
+    let text = format!("the source has rolled back a change of version {}", running.version);
     Ok(Some(prepared.held(SyncStatus::new(State::Waiting, text))))
 }
 

@@ -176,7 +176,7 @@ pub(super) async fn derive(
                     && served.iter().any(|it| it.owner(id).is_some())
                 {
                     let way = "switch it off with `meridian flag disable`";
-                    return Err(Conflict::ResumeOff { what: "a stop of a nested flag", way }.into());
+                    return Err(Conflict::ResumeOff { what: "stopping a nested flag", way }.into());
                 }
                 if asked.intent().lifts() || asked.intent() == Intent::Stop && forces {
                     staying.retain(|(_, pin)| pin.id != *id);

@@ -102,7 +102,10 @@ pub(super) fn make_room(
     let (_, number) = others.map(|(number, change)| (!switches_off(change), *number)).max()?;
     let change = queue.remove(&number)?;
     receipt.warnings.extend(change.objects.first().map(|object| warning(change, &object.id)));
-    Some(DroppedChange { number, why: format!("a stop by {} took its place in the full queue", stop.by) })
+    Some(DroppedChange {
+        number,
+        why: format!("a kill switch by {} took its place in the full queue", stop.by),
+    })
 }
 
 fn warning(dropped: &QueuedChange, id: &Id) -> Finding {

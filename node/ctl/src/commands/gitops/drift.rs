@@ -192,7 +192,7 @@ impl View for Drift {
         for Drifted { project, environment, published, since, undoes, .. } in &self.environments {
             match published {
                 Published::WithStops => {
-                    writeln!(to, "{project}/{environment}: only stops differ from the directory")?
+                    writeln!(to, "{project}/{environment}: only stopped flags differ from the directory")?
                 }
                 Published::Never => {
                     writeln!(to, "{project}/{environment}: what the directory has was never published")?

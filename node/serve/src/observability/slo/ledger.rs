@@ -225,7 +225,7 @@ fn objective(slo: Slo, objectives: &Objectives) -> Objective {
         Slo::Latency => ("data", "single reads that were answered in time", Some(objectives.latency)),
         Slo::Freshness => ("data", "seconds in which a node was known to miss nothing old", None),
         Slo::Propagation => {
-            ("data", "releases that readers in the region saw in time", Some(objectives.propagation))
+            ("data", "versions that readers in the region saw in time", Some(objectives.propagation))
         }
         Slo::Reachability => ("data", "reads from other regions that were answered", None),
         Slo::Changes => (

@@ -337,8 +337,9 @@ pub mod config_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// Streams the current release, then each newer one. A slow client skips intermediate releases. Never ends
-        /// with OK: UNAVAILABLE means that the node stops or drains, FAILED_PRECONDITION that it no longer meets the
-        /// `Demand`.
+        /// with OK: UNAVAILABLE means that the node stops or drains, or with the reason STREAM_AGE that a healthy stream
+        /// has reached its maximum age. FAILED_PRECONDITION means that the node no longer meets the `Demand`. After each
+        /// end, try your own region first.
         pub async fn watch_config(
             &mut self,
             request: impl tonic::IntoRequest<super::WatchConfigRequest>,
@@ -430,8 +431,9 @@ pub mod config_service_server {
             + std::marker::Send
             + 'static;
         /// Streams the current release, then each newer one. A slow client skips intermediate releases. Never ends
-        /// with OK: UNAVAILABLE means that the node stops or drains, FAILED_PRECONDITION that it no longer meets the
-        /// `Demand`.
+        /// with OK: UNAVAILABLE means that the node stops or drains, or with the reason STREAM_AGE that a healthy stream
+        /// has reached its maximum age. FAILED_PRECONDITION means that the node no longer meets the `Demand`. After each
+        /// end, try your own region first.
         async fn watch_config(
             &self,
             request: tonic::Request<super::WatchConfigRequest>,

@@ -17,7 +17,7 @@ pub(crate) enum PatchError {
     #[error("it does not decompress")]
     Damaged(#[source] io::Error),
     /// It was made for another document than the one held, most likely.
-    #[error("what it makes is not the document of the release")]
+    #[error("its result does not match the version's digest")]
     WrongDigest,
 }
 

@@ -54,7 +54,7 @@ pub(crate) fn pinned(text: String, pins: &[PinHit], unheld: Option<&str>) -> Sta
     let findings =
         pins.iter().map(|PinHit { pin, .. }| Finding::error(rule::PIN_STOPS, describe_pin(pin)).at(&pin.id));
     let unheld = unheld.map(|id| {
-        Finding::error(rule::STOP_UNFORCED, "the document cannot hold this stop".to_owned()).at(id)
+        Finding::error(rule::STOP_UNFORCED, "the document cannot hold this kill switch".to_owned()).at(id)
     });
     with_findings(Code::FailedPrecondition, reason, text, &Vec::from_iter(findings.chain(unheld)))
 }

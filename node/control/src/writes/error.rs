@@ -342,7 +342,7 @@ fn way_out(at: &EnvironmentRef, PinHit { pin, .. }: &PinHit, unheld: Option<&str
 fn more_pins(count: usize) -> String {
     match count {
         0 => String::new(),
-        1 => "; 1 more pin stops this write".to_owned(),
-        _ => format!("; {count} more pins stop this write"),
+        1 => "; 1 more pin blocks this write".to_owned(),
+        _ => format!("; {count} more pins block this write"),
     }
 }

@@ -295,7 +295,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             let (key, old) = client.rotate_key(request).await.map_err(|error| import.failed(error, &hint))?;
             if import.import.is_none() {
                 let (new, old) = (clean(&key.id), clean(&old.id));
-                output.note(&format!("key {new} comes in place of {old}: its secret is shown this once"));
+                output.note(&format!("key {new} replaces {old}: its secret is shown this once"));
             } else {
                 let kind = kind_option(kinds.get(&old.id));
                 let without_history = client.keys_without_history(ListKeysRequest::default()).await;

@@ -127,7 +127,7 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
                 valid_for_ms: validity.valid_for_ms(),
                 request_id: String::new(),
             });
-            let hint = "the operator may have been made, and the token is lost: find it with \
+            let hint = "the token may have been created, but its secret is lost: find it with \
                         `meridian operator list`, revoke it and create another";
             let created = client.issue_token(request).await;
             let operator =
@@ -163,7 +163,7 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
             let rotated = client.rotate_operator(request).await;
             let (operator, old) = rotated.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
             let (new, old_id) = (clean(&operator.id), clean(&old.id));
-            output.note(&format!("token {new} comes in place of {old_id}: it is shown this once"));
+            output.note(&format!("token {new} replaces {old_id}: it is shown this once"));
             note_inherited_expiry(&validity, operator.expires_at_ms, output);
             output.show(&issued(operator, token, Some(old)))
         }

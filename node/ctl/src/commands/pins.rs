@@ -142,8 +142,8 @@ async fn all_environments(client: &Client) -> Result<Vec<EnvironmentName>, Comma
 
 fn mode_line(environment: &Environment) -> String {
     let mode = match environment.pin_mode {
-        Mode::Strict => "strict: each pin stops a write that would undo its change",
-        Mode::Default => "default: another operator's emergency change stops a write, and other pins warn",
+        Mode::Strict => "strict: each pin blocks a write that would undo its change",
+        Mode::Default => "default: someone else's emergency change blocks a write, and other pins warn",
         Mode::Warn => "warn: pins only warn",
     };
     format!("{} is in the pin mode {mode}", environment.name())

@@ -234,7 +234,7 @@ fn placement(founders: &BTreeMap<u64, Founder>) -> Vec<String> {
     }
     for ((region, zone), nodes) in zones.into_iter().filter(|(_, nodes)| nodes.len() > 1) {
         warnings.push(format!(
-            "founders {nodes:?} share zone {zone} of region {region}: one loss takes them all"
+            "founders {nodes:?} share zone {zone} of region {region}: they would all fail together"
         ));
     }
     warnings

@@ -149,7 +149,8 @@ pub(super) async fn proof(replica: &dyn Replica, confirm: bool) -> Result<ProveR
 /// The authenticated operator, if it has the edge role.
 pub(super) fn authorize<'a>(access: &Access, extensions: &'a Extensions) -> Result<&'a Operator, Status> {
     let shown = extensions.get::<Operator>();
-    let operator = shown.ok_or_else(|| Status::unauthenticated("following takes an operator token"))?;
+    let operator = shown
+        .ok_or_else(|| Status::unauthenticated("an edge needs an operator token to follow this node"))?;
     operator.must_somewhere(Role::Edge).map_err(|lack| {
         access.auth.denials().note(lack.reason(), auth::origin(extensions), Some(operator));
         Status::permission_denied(format!(

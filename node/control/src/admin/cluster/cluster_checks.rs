@@ -161,7 +161,7 @@ fn drills(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
                 list(&drill.cut_from),
                 drill.ends_in_ms.div_ceil(1_000)
             );
-            Subject::Drill.warning(seen, "wait for its end, or ask that operator")
+            Subject::Drill.warning(seen, "wait until it ends, or ask whoever started it")
         })
     });
     cuts.collect()

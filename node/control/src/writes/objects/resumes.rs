@@ -227,8 +227,8 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
             Some(_) => "on",
         };
         let text = format!(
-            "it is {state} as before the stop, even if a later write has switched it, because a stop below state \
-             version 6 does not record that"
+            "it is {state} as before the kill switch, even if a later write has switched it, because state \
+             versions below 6 do not record that"
         );
         warnings.push(Finding::warning(rule::STOP_GUESSED, text));
     } else if is_off(derived, id) {

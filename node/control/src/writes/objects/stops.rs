@@ -133,7 +133,7 @@ pub(super) fn describe_stops(
         let values =
             BTreeSet::from_iter(draft.documents().filter_map(|it| Some(SafeValue::of(&it.new, id)?.json)));
         if values.len() > 1 && !is_queued {
-            let text = "a later write can undo this stop, because the rollout's two versions give different safe values: \
+            let text = "a later write can undo this kill switch, because the rollout's two versions give different safe values: \
                         stop it again after the rollout";
             warnings.push(warning(rule::STOP_UNGUARDED, text.to_owned()));
         }
@@ -168,18 +168,18 @@ pub(super) fn describe_stops(
     warnings.truncate(MAX_WARNINGS);
     let mut warn = |rule, text: String| warnings.push(Finding::warning(rule, text));
     if !stopped.is_empty() && !is_upgraded {
-        let text = "a later write can undo this stop, because the cluster is below state version 5: run `meridian \
+        let text = "a later write can undo this kill switch, because the cluster is below state version 5: run `meridian \
                         upgrade finish`, and stop it again";
         warn(rule::STOP_UNGUARDED, text.to_owned());
     } else if !stopped.is_empty() && !is_binding {
         warn(
             rule::STOP_UNGUARDED,
-            format!("a later write can undo this stop, because {at} is in the pin mode warn"),
+            format!("a later write can undo this kill switch, because {at} is in the pin mode warn"),
         );
     }
     if !stopped.is_empty() && draft.newest.document.size_bytes > MAX_DOCUMENT_BYTES as u64 {
         let text =
-            "SDKs on gRPC that keep the limit of 4 MiB do not get this stop, because the document is larger";
+            "SDKs on gRPC that keep the limit of 4 MiB miss this kill switch, because the document is larger";
         warn(rule::STOP_TOO_LARGE, text.to_owned());
     }
     if !stopped.is_empty() && directory.environment(at).is_some_and(|environment| environment.is_cut()) {

@@ -144,7 +144,7 @@ pub(super) fn other_item(at: &EnvironmentRef, OtherItem { pin, moved_to }: &Othe
 
 pub(super) fn unchecked(at: &EnvironmentRef) -> Finding {
     let text = format!(
-        "the documents could not be compared, so this write was not held against pins and made none: look at \
+        "the documents could not be compared, so this write was not checked against pins and created none: look at \
          `meridian pin list {at}`"
     );
     Finding::warning(rule::PIN_UNCHECKED, text)
@@ -166,7 +166,7 @@ pub(super) fn of_bounds(at: &EnvironmentRef, left_out: &[Id], evicted: &[Id]) ->
     });
     let evicted = (!evicted.is_empty()).then(|| {
         format!(
-            "{at} keeps {MAX_PINS} pins, so its oldest end: remove those that are settled with \
+            "{at} keeps {MAX_PINS} pins, so the oldest are dropped: remove those that you no longer need with \
              `meridian pin remove {at} ID --reason TEXT`; \
              these lose a pin: {}",
             named(evicted)

@@ -22,9 +22,14 @@ pub struct Page {
 pub static PAGES: &[Page] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
 /// The names of pages in earlier releases, and the pages that have their text now.
-const MERGED: [(&str, &str); 12] = [
+const MERGED: [(&str, &str); 18] = [
+    ("benchmarks.md", "performance.md"),
+    ("bundles.md", "client.md"),
     ("draining-and-rolling-restarts.md", "upgrading.md"),
+    ("exit-codes-and-errors.md", "errors.md"),
+    ("flagd-daemon.md", "flagd.md"),
     ("large-documents.md", "publishing.md"),
+    ("measurements.md", "performance.md"),
     // Without a directory, this name means the reference.
     ("operations/metrics.md", "monitoring.md"),
     ("publish-checks.md", "publishing.md"),
@@ -35,6 +40,7 @@ const MERGED: [(&str, &str); 12] = [
     ("statsig-on-device.md", "statsig.md"),
     ("stop-arrival.md", "stop.md"),
     ("telemetry.md", "monitoring.md"),
+    ("tour.md", "first-flag.md"),
     ("upgrade-a-cluster.md", "upgrading.md"),
 ];
 

@@ -12,7 +12,7 @@ import routes
 from harness import NO_SHEDDING, ROOT, install, require
 from servers import NODE, NODE_ADMIN, SOURCE, UNLEASH, admin, connect, create_feature, meridian, mirror, start_unleash
 
-PAGE = ROOT / "docs/guide/unleash.md"
+PAGE = ROOT / "docs/reference/special-cases.md"
 POSTGRESQL = max(Path("/usr/lib/postgresql").glob("*/bin"), default=Path("postgresql"))
 require(f"{POSTGRESQL}/postgres")
 # Unleash needs a newer Node.js than Debian has, also to be installed.
@@ -21,7 +21,7 @@ SERVER = install("npm", "unleash/packages", "unleash-server@8.2.0") / "node_modu
 
 
 def listed_subjects():
-    section = PAGE.read_text().split("\n## What differs")[1].split("\n## ")[0]
+    section = PAGE.read_text().split("\n## Differences from Unleash")[1].split("\n## ")[0]
     return set(re.findall(r"(?m)^\| (.+?) \|", section)) - {"Subject"}
 
 
@@ -52,4 +52,4 @@ def test_node_differs_only_as_the_manual_says(isolated, start_node, keep, words,
         subjects |= evaluations.compare(node, tokens, seed)
     subjects |= routes.compare(tokens)
     assert subjects == listed_subjects(), f"the test and {PAGE.name} differ in {subjects ^ listed_subjects()}"
-    print(f'ok: "What differs" lists these {len(subjects)} subjects, and no other')
+    print(f'ok: "Differences from Unleash" lists these {len(subjects)} subjects, and no other')

@@ -16,7 +16,7 @@ from projects import TRIALS, random_projects
 from testbed import demo_node
 
 build(INSTALL, "flagd-core")
-PAGE = (ROOT / "docs/guide/flagd-daemon.md").read_text()
+PAGE = (ROOT / "docs/guide/flagd.md").read_text()
 STAFF = {"targetingKey": "ann", "staff": True}
 ALL = ["banner", "fraud", "payout"]
 
@@ -79,7 +79,7 @@ def test_flagd_follows_each_source_of_the_manual(isolated, binary, keep):
     with start(program, tls | {"selector": "secret-that-is-wrong"}) as stranger:
         wait_for(lambda: "error with stream listener" in stranger.log.read_text(), True, "the error for a wrong key")
         check(values(stranger.ofrep, STAFF) == {}, "a wrong key reads flags")
-    print(f"ok: flagd-daemon.md, with {program}")
+    print(f"ok: flagd.md, with {program}")
 
 
 def flatten(evaluators):

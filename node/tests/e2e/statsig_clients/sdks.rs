@@ -124,7 +124,7 @@ fn holds(answer: &Value, name: &str) -> Option<bool> {
 #[test]
 fn each_sdk_gets_the_value_of_each_condition_or_none() {
     let table: Table = serde_json::from_str(&read("tests/e2e/statsig_clients/sdks.json")).unwrap();
-    let manual = read("../docs/guide/statsig.md");
+    let manual = read("../docs/reference/special-cases.md");
     let cluster = ManualCluster::new(1).start();
     let key = prepare(&cluster);
     let node = &cluster.nodes[0];

@@ -4,11 +4,11 @@ output "endpoints" {
   depends_on  = [terraform_data.cluster]
 }
 
+# If the file is missing, the precondition of terraform_data.secrets explains what to do.
 output "ca_pem" {
   description = "The CA's certificate as text, for other resources such as a ConfigMap or cloud-init."
-  # If the file is missing, the precondition of terraform_data.secrets explains what to do.
-  value      = try(file("${local.secrets_directory}/ca.pem"), null)
-  depends_on = [terraform_data.cluster]
+  value       = try(file("${local.secrets_directory}/ca.pem"), null)
+  depends_on  = [terraform_data.cluster]
 }
 
 output "ca_file" {

@@ -36,7 +36,7 @@ locals {
       { Sid = "Authorities", Effect = "Allow", Action = ["ssm:GetParameter"], Resource = ["arn:aws:ssm:${var.region}:${var.account_id}:parameter${local.prefix}/*"] },
       { Sid = "Logs", Effect = "Allow", Action = ["logs:CreateLogStream", "logs:PutLogEvents"], Resource = ["${local.log_group_arn}:*"] },
       {
-        # CloudWatch Logs requires this of every caller that writes to an encrypted log group.
+        # CloudWatch Logs can use the log group's key on behalf of the caller.
         Sid       = "EncryptLogs"
         Effect    = "Allow"
         Action    = ["kms:Encrypt", "kms:Decrypt", "kms:GenerateDataKey", "kms:DescribeKey"]

@@ -50,6 +50,7 @@ use crate::uptake::ClientId;
 pub(super) const SERVICE: SdkService = SdkService {
     name: agent_service_server::SERVICE_NAME,
     key_header: None,
+    unserved: None,
     methods: &[
         ("Follow", Handler::Stream(|caller, body| Box::pin(follow(caller, body)))),
         ("Attach", Handler::Duplex(|caller, body| Box::pin(attach(caller, body)))),

@@ -36,7 +36,6 @@ use crate::auth::{self, Credential, DeniedError, Holder, Reason};
 use crate::listener::{self, Origin, RequestBody};
 use crate::observability::slo::Requester;
 use crate::observability::telemetry::RequestTrace;
-use crate::protocols::flagd;
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::Consistency;
 use crate::reads::denials::EndedKey;
@@ -156,7 +155,7 @@ impl AdmittedCall {
         let mut response = {
             let mut work = pin!(async {
                 let Some(handler) = method.handler else {
-                    flagd::refuse_rpc_mode(head.uri.path())?;
+                    calls.methods.refuse_unserved(head.uri.path())?;
                     let permit = calls.unauthenticated.permit(head.uri.path(), from.address)?;
                     answering.attach_to(&mut head.extensions);
                     head.extensions.insert(from);

@@ -39,6 +39,7 @@ use crate::uptake::Holds;
 pub(super) const SERVICE: SdkService = SdkService {
     name: config_service_server::SERVICE_NAME,
     key_header: None,
+    unserved: None,
     methods: &[
         ("GetConfig", Handler::GetConfig),
         ("WatchConfig", Handler::Stream(|caller, body| Box::pin(watch_config(caller, body)))),
@@ -50,6 +51,7 @@ pub(super) const SERVICE: SdkService = SdkService {
 pub(super) const WATCH_SERVICE: SdkService = SdkService {
     name: watch_service_server::SERVICE_NAME,
     key_header: None,
+    unserved: None,
     methods: &[("Watch", Handler::Stream(|caller, body| Box::pin(watch_config(caller, body))))],
 };
 

@@ -39,7 +39,11 @@ pub struct SdkService {
     pub(crate) key_header: Option<&'static str>,
     /// All methods of the contract. The listener does not start if one is missing or of the wrong kind.
     pub methods: &'static [(&'static str, Handler)],
+    /// Explains to an SDK why a path of its vendor's other services is not served.
+    pub(crate) unserved: Option<Unserved>,
 }
+
+type Unserved = fn(&str) -> Option<Status>;
 
 /// Handles an SDK method. The variant decides whether the limits of fetches or of streams apply.
 #[derive(Clone, Copy)]
@@ -123,6 +127,7 @@ pub(super) struct Method {
 
 pub(super) struct Methods {
     by_path: HashMap<String, (Arc<Method>, Class), RandomState>,
+    unserved: Vec<Unserved>,
     /// Stands for all unknown paths, so that clients cannot create metric labels.
     other: Arc<Method>,
     /// Stands for the probes of other nodes.
@@ -160,7 +165,12 @@ impl Methods {
             }
         }
         let named = |name: &str| Arc::new(Method { name: name.into(), ..Method::default() });
-        Ok(Self { by_path, other: named("other"), canary: named("canary") })
+        let unserved = sdks.iter().filter_map(|sdk| sdk.unserved).collect();
+        Ok(Self { by_path, unserved, other: named("other"), canary: named("canary") })
+    }
+
+    pub(super) fn refuse_unserved(&self, path: &str) -> Result<(), Status> {
+        self.unserved.iter().find_map(|unserved| unserved(path)).map_or(Ok(()), Err)
     }
 
     pub(super) fn at(&self, path: &str) -> (Arc<Method>, Class) {

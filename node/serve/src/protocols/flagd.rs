@@ -41,6 +41,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
     grpc: Some(SdkService {
         name: flag_sync_service_server::SERVICE_NAME,
         key_header: Some(SELECTOR_HEADER),
+        unserved: Some(refuse_rpc_mode),
         methods: &[
             ("SyncFlags", Handler::Stream(|caller, body| Box::pin(sync_flags(caller, body)))),
             ("FetchAllFlags", Handler::Unary(|caller, body| Box::pin(fetch_all_flags(caller, body)))),
@@ -59,14 +60,14 @@ const BY_FLAG_SET: &str = "flagSetId=";
 const BY_SOURCE: &str = "source=";
 
 /// The RPC mode is the providers' default, and they would report only that the method is unknown.
-pub(crate) fn refuse_rpc_mode(path: &str) -> Result<(), Status> {
-    if path.starts_with("/flagd.evaluation.") || path.starts_with("/schema.v1.") {
-        return Err(Status::unimplemented(
-            "Meridian does not serve flagd's RPC mode. Set the provider's resolver to in-process, for example with \
-             FLAGD_RESOLVER=in-process; see `meridian help flagd`",
-        ));
+fn refuse_rpc_mode(path: &str) -> Option<Status> {
+    if !path.starts_with("/flagd.evaluation.") && !path.starts_with("/schema.v1.") {
+        return None;
     }
-    Ok(())
+    Some(Status::unimplemented(
+        "Meridian does not serve flagd's RPC mode. Set the provider's resolver to in-process, for example with \
+         FLAGD_RESOLVER=in-process; see `meridian help flagd`",
+    ))
 }
 
 const FLAG_SET_NEEDS_KEY: &str = "the selector `flagSetId=…` needs an sdk key as `authorization: Bearer …`; a client that \

@@ -42,6 +42,7 @@ pub(super) const PROTOCOL: Protocol = Protocol {
     grpc: Some(SdkService {
         name: statsig_forward_proxy_server::SERVICE_NAME,
         key_header: None,
+        unserved: None,
         methods: &[
             ("getConfigSpec", Handler::Unary(|caller, body| Box::pin(get_config_spec(caller, body)))),
             ("StreamConfigSpec", Handler::Stream(|caller, body| Box::pin(stream_config_spec(caller, body)))),

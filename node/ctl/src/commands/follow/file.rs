@@ -53,6 +53,7 @@ pub(super) struct Replacement {
     pub(super) content: Vec<u8>,
     /// A hidden copy of the old content beside the file, so that going back takes only a rename, and no free space.
     rollback: Option<TempPath>,
+    has_saved_edit: bool,
 }
 
 impl Installed {
@@ -150,7 +151,7 @@ impl FollowedFile {
     /// Saves an edit and the content to go back to first, so that a failure leaves the file as it is.
     pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>) -> io::Result<Replacement> {
         let content = fs::read(&staged)?;
-        self.save_edit(&content)?;
+        let has_saved_edit = self.save_edit(&content)?;
         let mut rollback = None;
         if let Some(old) = old {
             self.write(&self.side(Side::Previous), old)?;
@@ -161,13 +162,16 @@ impl FollowedFile {
         }
         self.write(&self.side(Side::Marker), digest_of(&content).as_bytes())?;
         self.move_in(&staged)?;
-        Ok(Replacement { content, rollback })
+        Ok(Replacement { content, rollback, has_saved_edit })
     }
 
     /// Undoes [`Self::replace`], if there was a file before it. It needs free space only to save an edit.
     pub(super) fn restore(&mut self, replacement: Replacement) -> io::Result<()> {
         let Some(rollback) = replacement.rollback else { return Ok(()) };
-        self.save_edit(&fs::read(&rollback)?)?;
+        // What a failed reload has written must not take the place of the edit that this version has replaced.
+        if !replacement.has_saved_edit {
+            self.save_edit(&fs::read(&rollback)?)?;
+        }
         self.move_in(&rollback)
     }
 
@@ -180,14 +184,14 @@ impl FollowedFile {
         Ok((!is_installed && !is_marked).then_some(found))
     }
 
-    /// An edit that equals the `next` content is not lost, and needs no copy.
-    fn save_edit(&mut self, next: &[u8]) -> io::Result<()> {
-        let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(()) };
+    /// Returns whether it made a copy. An edit that equals the `next` content is not lost, and needs none.
+    fn save_edit(&mut self, next: &[u8]) -> io::Result<bool> {
+        let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(false) };
         let copy = self.side(Side::Edited);
         self.write(&copy, &edit)?;
         let name = self.given.display();
         self.output.warn(&format!("{name} is replaced: its content is saved as {}", copy.display()));
-        Ok(())
+        Ok(true)
     }
 
     /// Whether no reload has succeeded since the file was replaced.

@@ -139,7 +139,8 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
             known.voters.iter().any(|node| known.is_port_open(*node) == Some(false))
         };
         let tried = others.filter(|node| tries_all || Some(**node) == leader);
-        let (probes, ports) = join(probes, join_all(tried.map(|node| try_public_port(&cluster, *node)))).await;
+        let (probes, ports) =
+            join(probes, join_all(tried.map(|node| try_public_port(&cluster, *node)))).await;
         links.public_ports = ports.into_iter().flatten().collect();
         let mut known = cluster.links.lock();
         for Probe { node, has_passed, report } in probes.into_iter().flatten() {

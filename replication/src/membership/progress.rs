@@ -111,7 +111,10 @@ fn successor(cluster: &Coordinator, stall: Stall) -> Option<u64> {
         // No probe shows why commits are late. If they are late under each leader, the lead must not go round.
         let has_failed_too = stall == Stall::NoCommit && progress.eligibility == Eligibility::BackingOff;
         let is_reachable = stall != Stall::PortClosed || links.is_port_open(**node) == Some(true);
-        progress.voter && !has_failed_too && is_reachable && links.would_do_better(**node, cluster.raft.lease())
+        progress.voter
+            && !has_failed_too
+            && is_reachable
+            && links.would_do_better(**node, cluster.raft.lease())
     });
     let best = better.min_by_key(|(node, progress)| {
         let is_drained = fleet.drained_since_ms(**node).is_some();

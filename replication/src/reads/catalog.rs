@@ -135,7 +135,9 @@ impl View {
     pub fn served_to(&self, at: &EnvironmentRef, kind: KeyKind, home: Option<&Name>) -> Option<&Arc<Served>> {
         let special = match kind {
             KeyKind::Canary => self.canary.get(at),
-            KeyKind::Service | KeyKind::Job | KeyKind::Public => home.and_then(|home| self.held_back(at, home)),
+            KeyKind::Service | KeyKind::Job | KeyKind::Public => {
+                home.and_then(|home| self.held_back(at, home))
+            }
         };
         special.or_else(|| self.served(at))
     }

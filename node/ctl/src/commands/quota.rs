@@ -227,7 +227,7 @@ mod tests {
         };
         check(
             &Quotas::of(response, Some("shop")),
-            "ON EACH NODE                       REQUESTS/S  AT ONCE\n\
+            "ON EACH NODE                       REQUESTS/S  BURST\n\
              project shop                       500         1000\n\
              key 9f86d081884c7d65 of shop/live  0.5         10\n\
              any other project                  10000       20000\n\

@@ -94,11 +94,19 @@ fn assert_contains(now: &Value, then: &Value, path: &str) {
             let is_new = then.is_empty() && serde_json::from_str::<Value>(now).is_ok();
             assert!(corrected.contains(now) || is_new, "{path}: {now:?} was {then:?}");
         }
-        // From 0.6.0 on, a chat message leaves out the name of the action.
+        // From 0.6.0 on, a description leaves out the name of the action, and names the variants.
         (Value::String(now), Value::String(then))
-            if path.contains("audit tail") && path.ends_with(".text") =>
+            if path.contains("audit tail") && (path.ends_with(".text") || path.contains(".changes[")) =>
         {
             assert_eq!(now.split(':').next(), then.split(':').next(), "{path}");
+        }
+        // The console shows this sentence, which 0.6.0 has reworded.
+        (Value::String(now), Value::String(then)) if path.ends_with(".form.rest") => {
+            assert_eq!(
+                *now,
+                then.replace("share", "percentage").replace("go on to", "continue to"),
+                "{path}"
+            );
         }
         _ => assert_eq!(now, then, "{path}"),
     }

@@ -263,7 +263,7 @@ mod tests {
             "shop/live: the directory has version 2; since then\n  \
                version 3 (json, 2 B, cc), published 2024-10-03 23:59:55 UTC (5s ago) by ann: by hand\n\
              shop/test: what the directory has was never published\n\
-             limit of shop: 5 requests a second, 9 at once, on each node; now 6 requests a second, 9 at once, on each node\n\
+             limit of shop: 5 requests a second, bursts of 9, on each node; now 6 requests a second, bursts of 9, on each node\n\
              3 changed, 1 as they should be\n",
             r#"{"environments":[{"project":"shop","environment":"live","directory_version":2,"since":[{"version":3,"digest":"cc","format":"json","size_bytes":2,"author":"ann","message":"by hand","time_ms":1727999995000,"rollback_of":0}]},{"project":"shop","environment":"test","directory_version":null,"since":[]}],"lists":[],"limits":[{"project":"shop","now":{"requests_per_second":6.0,"burst":9},"directory":{"requests_per_second":5.0,"burst":9}}],"unchanged":1}"#,
         );

@@ -269,7 +269,7 @@ mod tests {
              --- a\n\
              +++ b\n\
              \n\
-             limit of shop: 5 requests a second, 9 at once, on each node; now the common one\n\
+             limit of shop: 5 requests a second, bursts of 9, on each node; now the common one\n\
              4 to change, 7 as they should be\n",
             json,
         );

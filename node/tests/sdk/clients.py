@@ -87,7 +87,7 @@ CLIENTS = [
         command=("ruby", DRIVERS / "ruby/main.rb"),
         is_singleton=True,
         is_costly=True,
-        note="It runs only if its gem is installed. It ignores the default of a segment, so a stop cannot turn a segment on.",
+        note="It runs only if its gem is installed. It ignores the default of a segment, so `flag stop` cannot turn one on.",
     ),
     node("statsig-device", "@statsig/js-on-device-eval-client@3.33.5", **ON_DEVICE),
     javascript("statsig-serverless-node", "Node", "npm", "statsig-device", ["@statsig/serverless-client@3.33.5"], **ON_DEVICE),
@@ -144,7 +144,7 @@ CLIENTS = [
         operators=lambda name: name not in ("matches", "version_at_least", "version_at_most"),
         quirks=(quirks.missing_is_zero,),
         note="""It runs only if `UNLEASH_PHP` holds the path of its `autoload.php`.
-        It lacks `REGEX`, `SEMVER_GTE` and `SEMVER_LTE`, so its random flags use none of them.""",
+        It does not know `REGEX`, `SEMVER_GTE` and `SEMVER_LTE`, so its random flags use none of them.""",
     ),
     php(
         "unleash-frontend-php", "`unleash/client` in proxy mode", transports=("frontend",), keeps_flags=False, has_public_key=True

@@ -40,7 +40,7 @@ def float32(number):
 
 
 def first_fractional(project):
-    """It has the first algorithm of `fractional`, so a split has the right shares but other users."""
+    """It has the first algorithm of `fractional`, so a split has the right percentages but other users."""
     for name, flag in project.document["flags"].items():
         for rule in objects(flag.get("targeting")):
             # This version of the provider knows only variants with weights, after an optional seed. A seed is not modelled.

@@ -21,7 +21,9 @@ compare.VOLATILE.append((re.compile(r"\b(version|term) \d+"), r"\1 N"))
 
 
 def start_dev(site: Site) -> None:
-    """For a page that takes a running cluster for granted."""
+    """For a page that takes a running cluster for granted. It keeps the one that an earlier page has started."""
+    if site.run('echo "${MERIDIAN_ENDPOINTS-}"').strip():
+        return
     terminal = site.open_terminal("meridian dev")
     site.until("`meridian dev` is ready", lambda: "export MERIDIAN_TOKEN" in terminal.read_text(errors="replace"))
     site.run(f"source <(grep ' export ' {terminal})")

@@ -1,0 +1,4 @@
+from pages._dev import start_dev
+
+PAGE = "docs/guide/flagd.md"
+prepare = start_dev

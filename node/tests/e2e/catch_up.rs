@@ -4,6 +4,7 @@ use std::io::{self, Read as _, Write as _};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
 use std::sync::{Arc, Condvar, Mutex};
 use std::thread;
+use std::time::Duration;
 
 use meridian_proto::flagd::FetchAllFlagsRequest;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
@@ -132,6 +133,9 @@ fn returning_or_starting_node_never_serves_the_steps_that_it_missed() {
         fetch_as_flagd(node, &key)
             .is_err_and(|it| it.code() == Code::Unavailable && it.message().contains("catching up"))
     });
+    // The node may have asked for the commit index before the last publish. It asks again if the round takes over a second.
+    #[expect(clippy::disallowed_methods, reason = "the condition is the time itself")]
+    thread::sleep(Duration::from_secs(1));
     until("the node and its agent have the stop", || {
         link.allow(FREE_BYTES);
         let values = [node, &agent].map(|server| value(server, &key).expect("it stays ready"));

@@ -168,6 +168,6 @@ fn dev_suggestions_work_when_pasted_with_a_space_in_the_path() {
         .unwrap();
     let printed = String::from_utf8_lossy(&pasted.stdout);
     assert!(pasted.status.success(), "{script}: {pasted:?}");
-    assert!(printed.contains("new_search") && printed.contains("# Your first flag"), "{printed}");
+    assert!(printed.contains("new_search") && printed.contains("# Get started"), "{printed}");
     assert_eq!(dev.stop(SOON).code(), Some(0));
 }

@@ -68,7 +68,7 @@ fn admin_shortens_a_history() {
     cluster
         .meridian(&[&keep("2")[..], &["--token", &publisher]].concat())
         .fails(exit::NOT_ALLOWED.into(), &["admin"]);
-    cluster.meridian(&keep("1")).fails(1, &["keeps 2 to 1000 releases"]);
+    cluster.meridian(&keep("1")).fails(1, &["keeps 2 to 1000 versions"]);
     assert_eq!(versions(), 4);
 
     cluster.meridian(&keep("2")).says(&["keeps its newest 2 releases"]);

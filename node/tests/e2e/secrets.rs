@@ -111,8 +111,9 @@ async fn every_secret_everywhere(cluster: &ManualCluster) -> Vec<(&'static str, 
         ..Default::default()
     };
     let key = admin.create_key(bearer(OPERATOR_TOKEN, new_key(KEY))).await.unwrap().into_inner().key.unwrap();
-    for bad in [KEY, KEY_WITH_A_SPACE, KEY_TOO_SHORT] {
-        said.push(refused(admin.create_key(bearer(OPERATOR_TOKEN, new_key(bad))).await));
+    let relabelled = CreateKeyRequest { label: "other".to_owned(), ..new_key(KEY) };
+    for bad in [relabelled, new_key(KEY_WITH_A_SPACE), new_key(KEY_TOO_SHORT)] {
+        said.push(refused(admin.create_key(bearer(OPERATOR_TOKEN, bad)).await));
     }
     let rotate = |id: &str, secret: &str| RotateKeyRequest {
         id: id.to_owned(),

@@ -5,7 +5,7 @@ use std::time::Duration;
 use meridian_proto::flagd::SyncFlagsRequest;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
 use serde_json::json;
-use tokio::time::timeout;
+use tokio::time::{sleep, timeout};
 use tonic::Request;
 
 use crate::support::agent::key;
@@ -13,6 +13,8 @@ use crate::support::rollouts::words;
 use crate::support::{CommandOutput, ManualCluster, Node, channel, file, until};
 
 const LIFE: Duration = Duration::from_secs(4);
+/// A crashed process needs this long to start again. A node waits longer for the stream that continues one.
+const PAUSE: Duration = Duration::from_secs(2);
 
 /// Opens one stream after another. Each announces `deadline`, and lasts for `LIFE`.
 async fn provider(address: String, selector: String, deadline: Duration) {
@@ -25,6 +27,7 @@ async fn provider(address: String, selector: String, deadline: Duration) {
             while let Ok(Some(_)) = stream.message().await {}
         })
         .await;
+        sleep(PAUSE).await;
     }
 }
 

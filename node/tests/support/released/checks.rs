@@ -95,9 +95,7 @@ fn assert_contains(now: &Value, then: &Value, path: &str) {
             assert!(corrected.contains(now) || is_new, "{path}: {now:?} was {then:?}");
         }
         // From 0.6.0 on, a description leaves out the name of the action, and names the variants.
-        (Value::String(now), Value::String(then))
-            if path.contains("audit tail") && (path.ends_with(".text") || path.contains(".changes[")) =>
-        {
+        (Value::String(now), Value::String(then)) if is_description(path) => {
             assert_eq!(now.split(':').next(), then.split(':').next(), "{path}");
         }
         // The console shows this sentence, which 0.6.0 has reworded.
@@ -110,6 +108,11 @@ fn assert_contains(now: &Value, then: &Value, path: &str) {
         }
         _ => assert_eq!(now, then, "{path}"),
     }
+}
+
+fn is_description(path: &str) -> bool {
+    let is_in_audit = path.contains("audit tail") && (path.ends_with(".text") || path.contains(".changes["));
+    is_in_audit || path.contains(".descriptions[")
 }
 
 /// Checks that the release's emergency changes still protect, and that the cluster takes new changes.

@@ -20,7 +20,7 @@ fn deleted_environment_cuts_off_its_clients_and_comes_back_whole() {
     at.write("ids.txt", "ann");
     at.run("list add ENV beta DIR/ids.txt").ok();
     let key = at.cluster.key(&at.environment);
-    at.run("env delete ENV --dry-run").says(&["would delete gone/live: 2 releases, 1 key, 1 list"]);
+    at.run("env delete ENV --dry-run").says(&["would delete gone/live: 2 versions, 1 key, 1 list"]);
     let watch = |token: &str| {
         let mut watch = Process::start([
             "watch",
@@ -43,14 +43,14 @@ fn deleted_environment_cuts_off_its_clients_and_comes_back_whole() {
 
     let delete = "env delete ENV --force --reason closed --request-id 7d444840-9dc0-41d1-b245-5ffdce74fad2";
     for _attempt in 0..2 {
-        at.run(delete).says(&["deleted gone/live: 2 releases, 1 key, 1 list", "in 7d"]);
+        at.run(delete).says(&["deleted gone/live: 2 versions, 1 key, 1 list", "in 7d"]);
     }
     assert_eq!([of_key.finish().0, of_token.finish().0], [6, 3]);
     at.run("project list --deleted").says(&["gone/live", "closed"]);
     at.run("get ENV").fails(3, &["`meridian env undelete gone/live`"]);
     at.run("env create ENV --output json").fails(1, &["name-reserved", "`meridian env purge gone/live`"]);
 
-    at.run("env undelete ENV").says(&["undeleted gone/live: 2 releases, 1 key, 1 list"]);
+    at.run("env undelete ENV").says(&["undeleted gone/live: 2 versions, 1 key, 1 list"]);
     at.run(&format!("get ENV --token {key}")).says(&["false"]);
     at.run("pin list ENV").says(&["fire"]);
     at.run("list remove ENV beta DIR/ids.txt --accept removed").says(&["1 removed"]);
@@ -228,7 +228,7 @@ fn deletion_reaches_edges_and_survives_a_restore() {
     let restored =
         meridian(&["restore", &backup, "--config", node.config.to_str().unwrap(), "--output", "json"]).json();
     node.start_ready();
-    run(&cluster, "env undelete shop/live").says(&["1 release, 1 key"]);
+    run(&cluster, "env undelete shop/live").says(&["1 version, 1 key"]);
     until("the edge serves it again", || {
         meridian_with(&variables, &["get", "shop/live"]).stdout.trim() == "1"
     });

@@ -215,7 +215,7 @@ impl From<admin_v2::Deleted> for Deleted {
 impl Contents {
     fn text(&self, owner: &Owner) -> String {
         if owner.environment.is_some() {
-            [counted(self.releases, "release"), counted(self.keys, "key"), counted(self.lists, "list")]
+            [counted(self.releases, "version"), counted(self.keys, "key"), counted(self.lists, "list")]
                 .join(", ")
         } else {
             [counted(self.tokens, "token"), counted(self.deleted_environments, "deleted environment")]

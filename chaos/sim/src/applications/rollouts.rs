@@ -15,6 +15,7 @@ use meridian_client::proto::admin::{
 };
 use meridian_client::proto::config::Format;
 use meridian_client::{Client, Config, Error, Event, PublishOptions};
+use meridian_model::EnvironmentRef;
 use meridian_replication::simulation;
 use tokio::time::sleep;
 
@@ -132,7 +133,8 @@ async fn watch(workload: Workload, region: usize) {
                 }
                 let home = workload.plan.regions()[region];
                 if is_early(home, &config) {
-                    let early = format!("a watch from {home} got version {version} before its region's stage");
+                    let early =
+                        format!("a watch from {home} got version {version} before its region's stage");
                     workload.history.record_violation(early);
                 }
                 held = version;
@@ -145,7 +147,7 @@ async fn watch(workload: Workload, region: usize) {
 
 /// Whether the region still serves a lower version, according to a node that knows all that the sender knew.
 fn is_early(home: &str, config: &Config) -> bool {
-    let at = format!("{PROJECT}/{STAGED}").parse().expect("it is an environment");
+    let at = EnvironmentRef::parse(PROJECT, STAGED).expect("both are names");
     let home = home.parse().expect("it is a name");
     simulation::nodes().iter().filter(|node| node.view.revision >= config.freshness.revision).any(|node| {
         node.view.directory.served(&at, &home).is_some_and(|served| served.version < config.release.version)

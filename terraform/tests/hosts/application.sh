@@ -29,13 +29,14 @@ step "a second plan changes nothing" unchanged
 
 keep_only_secrets
 step "nor does a plan on a new runner" unchanged
-sed -i 's/"on": true, "off": false/&, "spare": false/' configs/shop/production.flagd.json
-step "that runner publishes a changed file, and imports the same key again" terraform apply -auto-approve
 
 discard 1
 on_call() { mkdir "$work/on-call" && cp cluster/{ca.pem,operator-token} "$work/on-call" && (cd "$work/on-call" && type_section "Run commands"); }
 step "while a machine is down, the person on call stops the flag with two files" on_call
 step "the SDK has the stop" sdk_reads False
+sed -i 's/"on": true, "off": false/&, "spare": false/' configs/shop/production.flagd.json
+step "the new runner publishes a changed file, and imports the same key again" terraform apply -auto-approve
+step "the flag stays stopped" sdk_reads False
 
 boot 1
 known_hosts >known_hosts

@@ -72,7 +72,11 @@ ESBUILD = "esbuild@0.25.11"
 CLIENTS = [
     python("statsig", "statsig-python-core==0.24.2", **STATSIG),
     node("statsig", "@statsig/statsig-node-core@0.23.2", **STATSIG),
-    java("statsig", "com.statsig:javacore", note="It [loses changes of an ID list](../guide/id-lists.md#sdks), so the test changes none."),
+    java(
+        "statsig",
+        "com.statsig:javacore",
+        note="It [loses changes of an ID list](../guide/id-lists.md#sdks), so the test changes none.",
+    ),
     python("statsig-legacy", "statsig==0.72.1", **STATSIG),
     node("statsig-legacy", "statsig-node@6.5.2"),
     javascript("statsig-lite-node", "Node", "npm", "statsig-legacy", ["statsig-node-lite@0.5.3"]),

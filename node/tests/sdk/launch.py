@@ -43,7 +43,9 @@ def exclude_blocked(matrix, environment, document_format):
 
 def launch(client, matrix):
     document_format, meridian = client.format, matrix.node.meridian
-    staging, live = (Environment(matrix.node, f"demo/launch-{document_format}-{name}", document_format) for name in ("test", "live"))
+    staging, live = (
+        Environment(matrix.node, f"demo/launch-{document_format}-{name}", document_format) for name in ("test", "live")
+    )
     users = [user(document_format, number, group) for number, group in enumerate(GROUPS)]
     can_exclude = document_format != "unleash"
     staff = {number for number, group in enumerate(GROUPS) if group == "staff"}

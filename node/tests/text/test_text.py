@@ -117,7 +117,9 @@ def test_nginx_with_the_layout_of_debian_serves_exactly_each_version(isolated, b
     publish(sites(shop="one", admin="one"))
     with follow():
         serves("one", "one")
-        assert [edited.read_text() for edited in tmp_path.glob("meridian-follow/*/edited")] == [sites(shop="by-hand", admin="by-hand")]
+        assert [edited.read_text() for edited in tmp_path.glob("meridian-follow/*/edited")] == [
+            sites(shop="by-hand", admin="by-hand")
+        ]
         publish(sites(shop="two"))
         serves("two", "none")
         assert 'unknown directive "retrun"' in publish(sites(shop="three").replace("return", "retrun"), code=13).stderr

@@ -133,7 +133,7 @@ impl Import {
         let hint = match &error {
             _ if self.import.is_none() => return CommandError::hint_if_unknown(error, hint),
             Error::Refused { reason, .. } if reason == reason::EXISTS => {
-                "this secret is already in use, and a key's environment and options cannot change: compare them with `meridian key list`, or run `meridian key revoke ID` and import it again"
+                "this secret is already in use, and a key's environment and options cannot change: `meridian key list` shows where it is used. Import another secret, or revoke that key first if no application needs it there"
             }
             Error::Invalid { .. } => {
                 "`--import - < FILE` reads a file that has only the secret, without `Bearer` or a second line"

@@ -124,7 +124,10 @@ impl Flag {
                 return CommandError::local(format!(
                     "{id} cannot be ramped for everyone else, because {why}"
                 ))
-                .hint(edit);
+                .hint(format!(
+                    "{edit}. If an earlier ramp has changed its rule by mistake, find the version before it with \
+                     `meridian history {at}`, and return to that with `meridian flag rollback`"
+                ));
             }
             let error = CommandError::local(format!("{id} has no percentage to ramp, because {why}"));
             if Share::of(&self.rules, Users::EveryoneElse).is_ok() {

@@ -360,7 +360,7 @@ fn follow_goes_back_to_what_its_check_made_and_saves_what_a_failed_reload_wrote(
         following("rewritten", &["--keep-edits", "--check", "printf ! >> {}", "--reload", reload]);
     publish_now(&at, "[9]");
     assert_eq!(follow.json_line()["result"], "rejected");
-    let files = ["", ".edited"].map(|suffix| read(&at, &format!("{FILE}{suffix}")));
+    let files = ["", ".edited-during-reload"].map(|suffix| read(&at, &format!("{FILE}{suffix}")));
     assert_eq!(files, ["[1]!", "[9]!+"]);
     follow.kill();
 }

@@ -34,6 +34,8 @@ pub(super) struct FollowedFile {
     mode: Option<u32>,
     /// From the last time that the file was there.
     attributes: Option<Attributes>,
+    /// Stands in for the marker while a change cannot be restored, because the disk may be the cause.
+    pub(super) is_changed: bool,
     /// Keeps a lasting condition from being told with each version.
     last_warning: String,
     output: Output,
@@ -53,7 +55,6 @@ pub(super) struct Replacement {
     pub(super) content: Vec<u8>,
     /// A hidden copy of the old content beside the file, so that going back takes only a rename, and no free space.
     rollback: Option<TempPath>,
-    has_saved_edit: bool,
 }
 
 impl Installed {
@@ -93,6 +94,7 @@ impl FollowedFile {
             state: None,
             mode,
             attributes: None,
+            is_changed: false,
             last_warning: String::new(),
             output,
         };
@@ -151,7 +153,7 @@ impl FollowedFile {
     /// Saves an edit and the content to go back to first, so that a failure leaves the file as it is.
     pub(super) fn replace(&mut self, staged: TempPath, old: Option<&[u8]>) -> io::Result<Replacement> {
         let content = fs::read(&staged)?;
-        let has_saved_edit = self.save_edit(&content)?;
+        self.save_edit(&content, Side::Edited)?;
         let mut rollback = None;
         if let Some(old) = old {
             self.write(&self.side(Side::Previous), old)?;
@@ -162,16 +164,13 @@ impl FollowedFile {
         }
         self.write(&self.side(Side::Marker), digest_of(&content).as_bytes())?;
         self.move_in(&staged)?;
-        Ok(Replacement { content, rollback, has_saved_edit })
+        Ok(Replacement { content, rollback })
     }
 
     /// Undoes [`Self::replace`], if there was a file before it. It needs free space only to save an edit.
     pub(super) fn restore(&mut self, replacement: Replacement) -> io::Result<()> {
         let Some(rollback) = replacement.rollback else { return Ok(()) };
-        // What a failed reload has written must not take the place of the edit that this version has replaced.
-        if !replacement.has_saved_edit {
-            self.save_edit(&fs::read(&rollback)?)?;
-        }
+        self.save_edit(&fs::read(&rollback)?, Side::EditedDuringReload)?;
         self.move_in(&rollback)
     }
 
@@ -184,19 +183,19 @@ impl FollowedFile {
         Ok((!is_installed && !is_marked).then_some(found))
     }
 
-    /// Returns whether it made a copy. An edit that equals the `next` content is not lost, and needs none.
-    fn save_edit(&mut self, next: &[u8]) -> io::Result<bool> {
-        let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(false) };
-        let copy = self.side(Side::Edited);
+    /// An edit that equals the `next` content is not lost, and needs no copy.
+    fn save_edit(&mut self, next: &[u8], copy: Side) -> io::Result<()> {
+        let Some(edit) = self.edit()?.filter(|edit| edit != next) else { return Ok(()) };
+        let copy = self.side(copy);
         self.write(&copy, &edit)?;
         let name = self.given.display();
         self.output.warn(&format!("{name} is replaced: its content is saved as {}", copy.display()));
-        Ok(true)
+        Ok(())
     }
 
-    /// Whether no reload has succeeded since the file was replaced.
+    /// Whether no reload has succeeded since the file was changed or replaced.
     pub(super) fn awaits_reload(&self) -> bool {
-        self.side(Side::Marker).exists()
+        self.is_changed || self.side(Side::Marker).exists()
     }
 
     /// What the file had before an unfinished replacement.
@@ -205,7 +204,8 @@ impl FollowedFile {
     }
 
     /// Records that the program has the file.
-    pub(super) fn reloaded(&self) -> io::Result<()> {
+    pub(super) fn reloaded(&mut self) -> io::Result<()> {
+        self.is_changed = false;
         absent_as_none(fs::remove_file(self.side(Side::Marker))).map(drop)
     }
 

@@ -221,6 +221,7 @@ impl<'a> Installer<'a> {
             None => "deleted, and is restored",
         };
         // The program may have read the change, or started without the file.
+        self.file.is_changed = true;
         self.go_back(&installed).await?;
         self.output.warn(&format!("{} was {what}", self.args.file.display()));
         Ok(())

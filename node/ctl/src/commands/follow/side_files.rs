@@ -15,6 +15,8 @@ pub(super) enum Side {
     Previous,
     /// The last edit that a version has replaced.
     Edited,
+    /// What was written during the last failed reload. The reload may have written it, so it must not replace an edit's copy.
+    EditedDuringReload,
     /// The last version that the program has loaded.
     Record,
     /// Exists from a replacement until a reload succeeds, and has the digest of the new content.
@@ -27,6 +29,7 @@ impl Side {
         match self {
             Self::Previous => ("", "previous"),
             Self::Edited => ("", "edited"),
+            Self::EditedDuringReload => ("", "edited-during-reload"),
             Self::Record => (".", "version"),
             Self::Marker => (".", "reload"),
         }
@@ -64,9 +67,9 @@ pub(super) fn move_into(
     DirBuilder::new().recursive(true).mode(0o700).create(&directory)?;
     tempfile::tempfile_in(&directory)?;
 
-    let current = [Side::Previous, Side::Edited, Side::Record, Side::Marker].map(Side::affixes);
-    let of_0_5_0 = [("", "found"), ("", "edited-during-reload"), (".", "changed")];
-    for (prefix, name) in current.into_iter().chain(of_0_5_0) {
+    let current = [Side::Previous, Side::Edited, Side::EditedDuringReload, Side::Record, Side::Marker];
+    let of_0_5_0 = [("", "found"), (".", "changed")];
+    for (prefix, name) in current.map(Side::affixes).into_iter().chain(of_0_5_0) {
         let (old, new) = (beside(file, prefix, name), directory.join(name));
         // A copy also works across file systems. After a crash, the next start makes it again.
         if absent_as_none(fs::copy(&old, &new))?.is_some() {

@@ -159,6 +159,10 @@ impl<'a> Life<'a> {
         fs::write(self.path(name), content).unwrap();
     }
 
+    fn has_host_fault(&self) -> bool {
+        HOST_FAULTS.iter().any(|fault| self.path(fault).is_dir())
+    }
+
     fn document(&self, version: u64) -> &String {
         &self.published[usize::try_from(version).unwrap() - 1]
     }
@@ -192,6 +196,8 @@ impl<'a> Life<'a> {
                 let edit = self.edit("app", random);
                 self.write("loaded", &edit);
             }
+            // A command that has met only a faulty host since its start does not watch the file yet.
+            Step::Undo if self.process.accepted().is_none() && self.has_host_fault() => {}
             Step::Undo => {
                 self.process.has_node = true;
                 self.look().await;

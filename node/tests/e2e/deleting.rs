@@ -182,7 +182,7 @@ fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
     at.run(&format!("apply DIR --prune --token {}", publisher.trim()))
         .fails(6, &["deleting pruned/staging needs an admin"]);
     at.run("apply --plan DIR/.plan --prune")
-        .says(&["published pruned/preprod", "deleted pruned/staging: 1 release"]);
+        .says(&["published pruned/preprod", "deleted pruned/staging: 1 version"]);
     at.run("apply --plan DIR/.plan --prune").ok();
     at.run("get ENV").ok();
 

@@ -71,7 +71,7 @@ fn admin_shortens_a_history() {
     cluster.meridian(&keep("1")).fails(1, &["keeps 2 to 1000 versions"]);
     assert_eq!(versions(), 4);
 
-    cluster.meridian(&keep("2")).says(&["keeps its newest 2 releases"]);
+    cluster.meridian(&keep("2")).says(&["keeps its newest 2 versions"]);
     cluster.publish("5").ok();
     assert_eq!(versions(), 2);
     run(&cluster, "rollback shop/live");

@@ -69,7 +69,10 @@ fn stream_that_ends_at_its_deadline_is_continued_and_an_earlier_end_is_a_crash()
             });
         }
         for (environment, spare) in [("shop/crashes", None), ("shop/agent-crashes", Some(1))] {
-            scope.spawn(move || roll_out(environment, spare, ten_minutes).fails(13, &["reverted"]));
+            scope.spawn(move || {
+                let waited = roll_out(environment, spare, ten_minutes);
+                assert!(waited.code == 13 && waited.stderr.contains("crash-loop"), "{waited:#?}");
+            });
         }
     });
 }

@@ -159,10 +159,6 @@ impl<'a> Life<'a> {
         fs::write(self.path(name), content).unwrap();
     }
 
-    fn has_host_fault(&self) -> bool {
-        HOST_FAULTS.iter().any(|fault| self.path(fault).is_dir())
-    }
-
     fn document(&self, version: u64) -> &String {
         &self.published[usize::try_from(version).unwrap() - 1]
     }
@@ -196,8 +192,8 @@ impl<'a> Life<'a> {
                 let edit = self.edit("app", random);
                 self.write("loaded", &edit);
             }
-            // A command that has met only a faulty host since its start does not watch the file yet.
-            Step::Undo if self.process.accepted().is_none() && self.has_host_fault() => {}
+            // Only the running command remembers an edit that a faulty host has kept it from restoring.
+            Step::Undo if HOST_FAULTS.iter().any(|fault| self.path(fault).is_dir()) => {}
             Step::Undo => {
                 self.process.has_node = true;
                 self.look().await;
@@ -395,6 +391,19 @@ async fn follow_does_not_blame_a_version_that_the_program_has_loaded_before() {
     for step in [Step::Edit, Step::Restart, Step::StumblingLook, Step::Heal] {
         life.take(step, &mut Rng::with_seed(0)).await;
     }
+}
+
+#[tokio::test]
+async fn follow_reloads_an_undone_edit_that_it_could_not_restore() {
+    let directory = TempDir::new().unwrap();
+    let args = arguments(&directory);
+    let mut life = Life::begin(&args, String::new());
+    life.look().await;
+    fs::create_dir(life.path("app.previous")).unwrap();
+    life.take(Step::LoadedEdit, &mut Rng::with_seed(0)).await;
+    life.look().await;
+    life.write("app", &life.installed);
+    life.heal().await;
 }
 
 #[tokio::test]

@@ -12,7 +12,8 @@ const WORDS = {
 
 /** @type {(owner: Listing["owner"]) => HTMLElement | undefined} */
 export const ownerNotice = (owner) =>
-  owner && h("p", { class: "notice" }, h("span", {}, h("b", {}, WORDS[owner][0]), `${WORDS[owner][1]} You can still stop and resume flags.`));
+  owner &&
+  h("p", { class: "notice" }, h("span", {}, h("b", {}, WORDS[owner][0]), `${WORDS[owner][1]} You can still stop and resume flags.`));
 
 /** The edited objects as the file in git has to have them.
  * @type {(changed: Changed[]) => HTMLElement[]} */

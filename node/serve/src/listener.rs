@@ -84,8 +84,6 @@ pub struct Options {
     /// An older connection is closed likewise, so that load evens out after restarts.
     pub age: Duration,
     pub counts: Counts,
-    /// Set for the gRPC listener of a member, which steps down as leader if its port is blocked.
-    pub public_port: Option<PublicPort>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -204,7 +202,8 @@ async fn accept<S: Handler>(
     context: &Arc<connection::ConnectionContext<S>>,
     connections: &TaskTracker,
 ) {
-    let Options { ip_filter, places, counts, public_port, .. } = &context.options;
+    let Options { ip_filter, places, counts, .. } = &context.options;
+    let public_port = counts.public_port();
     // A cluster on one machine has only local clients, so there they count as remote.
     let serves_loopback = listener.local_addr().is_ok_and(|address| address.ip().is_loopback());
     let mut notes = crate::ticks(PublicPort::NOTE_INTERVAL);

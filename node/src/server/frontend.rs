@@ -263,8 +263,10 @@ impl Frontend {
             console.open(Console::new(admin, config.into(), stopping.clone()));
         }
         let (ip_filter, tls) = (&config.network.grpc, self.tls.grpc());
-        let mut options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
-        options.public_port = services.state.member().map(|member| member.public_port());
+        let options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);
+        if let Some(member) = services.state.member() {
+            options.counts.report_to(member.public_port());
+        }
         let service = grpc::service(services.clone(), admin).context("cannot serve grpc")?;
         let serving = service.serve(adopted(grpc_listener)?, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
@@ -368,7 +370,6 @@ impl Frontend {
             service: self.health.service().clone(),
             age: self.admission.connection_age(),
             counts: self.listener_metrics.of(name),
-            public_port: None,
         }
     }
 }

@@ -1,9 +1,10 @@
 //! Listener metrics, and the periodic log summary of rejected connections.
 
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use meridian_replication::PublicPort;
 use parking_lot::Mutex;
 use prometheus_client::encoding::{EncodeLabelSet, EncodeLabelValue};
 use prometheus_client::metrics::counter::Counter;
@@ -109,6 +110,7 @@ impl Metrics {
             full: self.full.get_or_create_owned(&label),
             accept_errors: self.accept_errors.get_or_create_owned(&label),
             handshakes: self.handshakes.get_or_create_owned(&label),
+            public_port: OnceLock::new(),
         }))
     }
 }
@@ -129,9 +131,20 @@ struct Counters {
     full: Counter,
     accept_errors: Counter,
     handshakes: Counter,
+    public_port: OnceLock<PublicPort>,
 }
 
 impl Counts {
+    /// Lets a member know whether its gRPC listener gets connections, so that it steps down as leader if the port is blocked.
+    #[doc(hidden)]
+    pub fn report_to(&self, port: PublicPort) {
+        self.0.public_port.get_or_init(|| port);
+    }
+
+    pub(super) fn public_port(&self) -> Option<&PublicPort> {
+        self.0.public_port.get()
+    }
+
     pub(super) fn rejected(&self, reason: Reason) {
         self.0.refused[reason as usize].inc();
     }

@@ -59,7 +59,6 @@ pub(super) fn options() -> Options {
         service: ServingState::default(),
         age: Duration::from_secs(3_600),
         counts: Metrics::default().of("test"),
-        public_port: None,
     }
 }
 

@@ -37,8 +37,6 @@ pub enum Subject {
     Pauses,
     /// The regions that rollout policies name.
     Policies,
-    /// Environments that have not been published since a restore or a recovery.
-    Restore,
 }
 
 impl Subject {
@@ -66,7 +64,6 @@ impl Subject {
             Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
             Self::Pauses => ("pauses", "doctor.md#pauses"),
             Self::Policies => ("policies", "add-and-remove-a-region.md"),
-            Self::Restore => ("restore", "restore-a-backup.md#5-repeat-what-was-lost"),
         }
     }
 
@@ -134,7 +131,7 @@ mod tests {
         use Subject::*;
         let of_cluster = [
             Founding, State, Quorum, Drill, Leader, Clocks, Votes, Redundancy, Members, Versions, Rollouts,
-            Policies, Staleness, Restore,
+            Policies, Staleness,
         ];
         let of_host = [Configuration, Listeners, Permissions, Certificates, Disk, Latency, Limits];
         let mut names = BTreeSet::new();

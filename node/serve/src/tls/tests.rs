@@ -263,7 +263,6 @@ async fn serve(
         service: ServingState::default(),
         age: DEADLINE,
         counts: listener::Metrics::register(&mut Registry::default()).of("test"),
-        public_port: None,
     };
     tokio::spawn(listener::serve(listener, router, options, stopping.clone()));
     address

@@ -1,20 +1,22 @@
 """The long checks: each name with what follows `just` to run it."""
 
-# A release candidate must pass these, in this order. docs/releasing.md has their times.
+# A release candidate must pass these. The short ones come first, because a fix restarts the proof. docs/releasing.md has their times.
 GATE = {
-    **{f"ci-{part}": f"ci {part}" for part in ("default", "simulation", "clients", "deployment", "outages", "api")},
-    "laws": "laws",
-    "terraform-law": "terraform-seeds 2",
-    "chaos-production": "chaos-production",
-    "chaos-random": "sdk-scenario random",
-    "chaos-stop": "sdk-scenario stop",
-    "chaos-upgrade": "chaos-upgrade",
-    "bench-uptime": "measure uptime",
-    "packaging-install": "deb packaging-install",
     "image": "image",
+    "packaging-install": "deb packaging-install",
+    "chaos-stop": "sdk-scenario stop --seed $CI_SEED",
+    "bench-uptime": "measure uptime",
+    "laws": "laws",
+    "chaos-upgrade": "chaos-upgrade",
+    "chaos-random": "sdk-scenario random --seed $CI_SEED",
+    "terraform-law": "terraform-seeds 2",
+    **{f"ci-{part}": f"ci {part}" for part in ("outages", "api", "clients", "simulation", "deployment", "default")},
+    "chaos-production": "chaos-production",
     # It comes last, because it rewrites a page that the programs embed.
     "clients": "clients",
 }
+# These ignore CI_SEED and draw new seeds in each run, so their failure is final for the sources.
+OWN_SEEDS = {"chaos-upgrade", "chaos-production", "clients"}
 
 # .github/workflows/weekly.yml runs these. They hold up no release, so their results are not recorded.
 WEEKLY = {
@@ -71,5 +73,5 @@ EXCUSED_SKIPS = {
 
 # A part that takes longer has failed. The longest ones run for an hour.
 LIMIT_S = 70 * 60
-# The parts write these, so a change in them leaves the checkout the same candidate.
-OUTPUTS = ["docs/proof", "docs/benchmarks", "docs/reference/tested-clients.md"]
+# These hold results and measurements, so they are not among the sources. The rest of the manual is embedded or tested.
+OUTPUTS = ("docs/proof/", "docs/benchmarks/", "docs/performance.md", "docs/reference/tested-clients.md")

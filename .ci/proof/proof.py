@@ -1,5 +1,5 @@
 #!/usr/bin/env python3
-"""Runs each part of the gate that this release has not passed, or the named parts again. Ends with a table.
+"""Runs each part of the gate that these sources have not passed, or the named parts again. Ends with a table.
 
 A weekly check or another recipe, such as soak or "fuzz 60", runs too, but is not recorded.
 Exit codes: 0 all passed; 1 a part failed, or the proof cannot run; 2 none failed, but one is not wholly proved.
@@ -7,6 +7,7 @@ Exit codes: 0 all passed; 1 a part failed, or the proof cannot run; 2 none faile
 
 import argparse
 import fcntl
+import hashlib
 import os
 import re
 import signal
@@ -18,14 +19,12 @@ from datetime import UTC, datetime
 from pathlib import Path
 
 import results
-from parts import EXCUSED_SKIPS, GATE, LIMIT_S, OUTPUTS, WEEKLY
+from parts import EXCUSED_SKIPS, GATE, LIMIT_S, OUTPUTS, OWN_SEEDS, WEEKLY
 from results import Outcome, ProofError, Result
 
 HERE = Path(__file__).resolve().parent
 PARTS = GATE | WEEKLY
 LOGS = Path("target/proof")
-# Holds a file for each part that is yet to finish, so that even after a kill an earlier pass does not stand in for a repetition.
-UNFINISHED = LOGS / "unfinished"
 # Recipes that also serve for a quick try take the released profile.
 JUST = ["just", "--color", "never", "--set", "profile", "dist"]
 # Besides its skips, a benchmark that only measures passes with rows that miss their targets.
@@ -34,52 +33,52 @@ MAX_REMARKS = 20
 
 
 class Proof:
-    """The results for the workspace's version."""
+    """The results for the sources of the commit that is checked out."""
 
     def __init__(self) -> None:
         self.release: str = tomllib.loads(Path("Cargo.toml").read_text())["workspace"]["package"]["version"]
+        self.commit = git("rev-parse", "HEAD")[0]
+        self.sources = sources_of(self.commit)
         self.results = results.load()
 
     def state_of(self, name: str) -> str:
         result = self.results.get(name)
-        if result is None or result.release != self.release:
+        if result is None:
             return "NOT RUN"
-        if result.outcome == Outcome.PASSED and (UNFINISHED / name).exists():
-            return "NOT REPEATED"
-        return result.outcome
+        return result.outcome if result.sources == self.sources else "OUTDATED"
 
     def run(self, names: list[str]) -> None:
-        UNFINISHED.mkdir(parents=True, exist_ok=True)
+        if final := [name for name in names if name in OWN_SEEDS and self.state_of(name) == Outcome.FAILED]:
+            raise ProofError(f"{final[0]} failed on these sources, and would get another seed: fix the cause, and commit the fix")
+        LOGS.mkdir(parents=True, exist_ok=True)
         with (LOGS / "lock").open("w") as lock:
             try:
                 fcntl.flock(lock, fcntl.LOCK_EX | fcntl.LOCK_NB)
             except BlockingIOError:
                 raise ProofError("another proof runs in this checkout: wait for it, or look with `just proof --table`") from None
-            for name in GATE.keys() & names:
-                (UNFINISHED / name).touch()
             for name in names:
-                self.results[name] = run_part(name, self.release)
+                self.results[name] = run_part(name, self)
                 if name in GATE:
                     results.record(name, self.results[name])
-                    (UNFINISHED / name).unlink(missing_ok=True)
 
     def print_table(self, names: list[str]) -> None:
-        print(f"\n== the proof of {self.release}; the gate's results are in {results.PAGE}, and the logs in {LOGS}")
+        print(
+            f"\n== the proof of {self.release}, sources {self.sources}; the results are in {results.PAGE}, and the logs in {LOGS}"
+        )
         for name in names:
             state = self.state_of(name)
             details = []
             if result := self.results.get(name):
-                details = [f"{result.seconds:>5} s", result.date, result.commit]
+                details = [f"{result.seconds:>5} s", result.date, result.sources]
                 details.append(result.remarks if state == result.outcome else f"{result.outcome} then, for {result.release}")
             if name not in GATE:
                 details.append("not of the gate, so not recorded")
             print(f"{state:<14}{name:<20}{'  '.join(filter(None, details))}".rstrip())
 
 
-def run_part(name: str, release: str) -> Result:
-    commit = git("rev-parse", "--short=12", "HEAD")[0]
-    if name in GATE and (changes := changes_since(commit)):
-        raise ProofError(f"a result must belong to a commit: commit {', '.join(changes)}, or run the proof in another clone")
+def run_part(name: str, proof: Proof) -> Result:
+    if name in GATE and (changes := changes_since(proof.commit)):
+        raise ProofError(f"the sources have changed: commit {', '.join(changes)} and start again, or use another clone")
     # The build must not count against the part's limit.
     needs_programs = re.search(r"target/dist/|--profile dist", commands_of(name))
     if needs_programs and run_recipe(["build-dist"], LOGS / "build.log", limit_s=0) != 0:
@@ -87,16 +86,18 @@ def run_part(name: str, release: str) -> Result:
 
     began, start = datetime.now(UTC), time.monotonic()
     log = LOGS / f"{name.split()[0]}-{began:%Y%m%dT%H%M%S}.log"
-    code = run_recipe(words_of(name), log, LIMIT_S if name in PARTS else 0)
+    # The seed follows from the sources, so that neither a new commit nor the caller's CI_SEED gives a failed part another one.
+    seed = ["env", f"CI_SEED={int(proof.sources[:7], 16)}"] if name in GATE else []
+    code = run_recipe(words_of(name), log, LIMIT_S if name in PARTS else 0, *seed)
     seconds = round(time.monotonic() - start)
 
     output = log.read_text(errors="replace")
     outcome, remarks = judge(name, code, output), remarks_in(output)
-    if changes := changes_since(commit):
+    if changes := changes_since(proof.commit):
         remarks.append(f"{changes[0]} differs from the commit")
         if name in GATE and outcome == Outcome.PASSED:
             outcome = Outcome.INCONCLUSIVE
-    return Result(outcome, release, commit, began.date().isoformat(), seconds, "; ".join(remarks))
+    return Result(outcome, proof.release, proof.sources, began.date().isoformat(), seconds, "; ".join(remarks))
 
 
 def judge(name: str, code: int, output: str) -> Outcome:
@@ -114,10 +115,10 @@ def remarks_in(output: str) -> list[str]:
     return remarks
 
 
-def run_recipe(words: list[str], log: Path, limit_s: int) -> int:
+def run_recipe(words: list[str], log: Path, limit_s: int, *prefix: str) -> int:
     """Shows and logs what a recipe prints. Returns after all its processes have ended. A limit of 0 is none."""
     print(f"\n== just {' '.join(words)}", flush=True)
-    command = [sys.executable, str(HERE / "supervise.py"), str(limit_s), *JUST, *words]
+    command = [sys.executable, str(HERE / "supervise.py"), str(limit_s), *prefix, *JUST, *words]
     # The session keeps Ctrl-C from the recipe, so that the supervisor alone ends it.
     with (
         log.open("wb", buffering=0) as file,
@@ -149,6 +150,15 @@ def commands_of(name: str) -> str:
     return dry_run.stderr
 
 
+def sources_of(commit: str) -> str:
+    """A digest of the files without the results and the README's figures. It does not depend on the history."""
+    entries = git("-c", "core.quotePath=true", "ls-tree", "-r", commit)
+    files = [entry for entry in entries if not entry.split("\t")[1].startswith((*OUTPUTS, "README.md"))]
+    # Tests type the README's commands, so the rest of it counts.
+    readme = re.sub(r"(?ms)^## Figures$.*?(?=^## |\Z)", "", "\n".join(git("show", f"{commit}:README.md")))
+    return hashlib.sha256("\n".join([*files, readme]).encode()).hexdigest()[:12]
+
+
 def changes_since(commit: str) -> list[str]:
     paths = [f":!{output}" for output in OUTPUTS]
     return git("diff", "--name-only", commit, "--", *paths) + git("ls-files", "--others", "--exclude-standard", "--", *paths)
@@ -156,7 +166,7 @@ def changes_since(commit: str) -> list[str]:
 
 def git(*words: str) -> list[str]:
     try:
-        return subprocess.check_output(["git", *words], text=True).splitlines()
+        return subprocess.check_output(["git", *words], encoding="utf-8").splitlines()
     except (OSError, subprocess.CalledProcessError) as error:
         raise ProofError(f"the proof needs git and a clone of the repository: {error}") from error
 

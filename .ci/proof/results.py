@@ -9,9 +9,9 @@ PAGE = Path("docs/proof/results.md")
 HEADER = """\
 # Results of the proof
 
-[`just proof`](../releasing.md#the-proof) writes this page. Each result belongs to the commit and the release that it names.
+[`just proof`](../releasing.md#the-proof) writes this page. A result counts only for the [sources](../releasing.md#the-sources) that it names.
 
-| Part | Outcome | Release | Commit | Date | Seconds | Remarks |
+| Part | Outcome | Release | Sources | Date | Seconds | Remarks |
 |---|---|---|---|---|---|---|
 """
 
@@ -31,7 +31,7 @@ class Outcome(StrEnum):
 class Result:
     outcome: Outcome
     release: str
-    commit: str
+    sources: str
     date: str
     seconds: int
     remarks: str
@@ -48,7 +48,7 @@ def load() -> dict[str, Result]:
         try:
             name, result = parse_row(row)
         except ValueError as error:
-            raise ProofError(f"{PAGE} has a damaged row: mend or delete `{row}`") from error
+            raise ProofError(f"{PAGE} has a damaged row: fix or delete `{row}`") from error
         # After a merge, an older pass could hide a failure.
         if name in results:
             raise ProofError(f"{PAGE} has two rows of {name}: delete the older one")
@@ -57,7 +57,8 @@ def load() -> dict[str, Result]:
 
 
 def record(name: str, result: Result) -> None:
-    results = load() | {name: result}
+    """Drops the results of other sources, so that the page describes one candidate."""
+    results = {part: kept for part, kept in load().items() if kept.sources == result.sources} | {name: result}
     PAGE.parent.mkdir(parents=True, exist_ok=True)
     # A kill must leave a whole page.
     draft = PAGE.with_suffix(".new")
@@ -66,10 +67,10 @@ def record(name: str, result: Result) -> None:
 
 
 def parse_row(row: str) -> tuple[str, Result]:
-    _, name, outcome, release, commit, date, seconds, remarks, _ = (cell.strip() for cell in row.split("|"))
-    if not re.fullmatch(r"[0-9a-f]{7,}", commit):
-        raise ValueError("the row names no commit")
-    return name, Result(Outcome(outcome), release, commit, date, int(seconds), remarks)
+    _, name, outcome, release, sources, date, seconds, remarks, _ = (cell.strip() for cell in row.split("|"))
+    if not re.fullmatch(r"[0-9a-f]{7,}", sources):
+        raise ValueError("the row names no sources")
+    return name, Result(Outcome(outcome), release, sources, date, int(seconds), remarks)
 
 
 def format_row(name: str, result: Result) -> str:

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from parts import GATE, WEEKLY
+from parts import GATE, OWN_SEEDS, WEEKLY
 from proof import HERE, PARTS, commands_of
 from results import PAGE
 
@@ -21,10 +21,12 @@ FILES = {
 GATE = {"one": "step one", "two": "step two", "three": "step three"}
 WEEKLY = {"soak": "step soak"}
 EXCUSED_SKIPS = {"three": "as root"}
-OUTPUTS = ["docs/proof"]
+OWN_SEEDS = {"two"}
+OUTPUTS = ("docs/proof/",)
 LIMIT_S = 600
 """,
     "Cargo.toml": 'workspace.package.version = "0.3.0"',
+    "README.md": "## Tour\nold\n## Figures\n1 s\n## Licence\nMIT\n",
     "justfile": """
 profile := "release"
 step NAME:
@@ -60,7 +62,6 @@ def commit(path, text):
     Path(path).write_text(text)
     git("add", ".")
     git("commit", "--message", path)
-    return git("rev-parse", "--short=12", "HEAD").strip()
 
 
 def script(name, text):
@@ -116,23 +117,45 @@ def test_skip_is_excused_only_in_its_part():
     expect(code=2, ran="one two three", shows="^SKIPPED +two.*\npassed +three .* SKIPPED as root")
 
 
-def test_results_keep_their_commits_and_hold_only_for_their_release():
-    candidate = commit("main.rs", "candidate")
+def test_results_and_seed_outlast_new_figures_and_a_squashed_history(monkeypatch):
+    script("three", "echo $CI_SEED >>target/seeds; exit 1")
+    expect(code=1, ran="one two three")
+    git("checkout", "--orphan", "squashed")
+    commit("README.md", FILES["README.md"].replace("1 s", "2 s"))
+    monkeypatch.setitem(ENVIRONMENT, "CI_SEED", "7")
+    expect(code=1, ran="three")
+    commit("main.rs", "fix")
+    expect(code=1, ran="one two three")
+    first, repeated, after_fix = Path("target/seeds").read_text().split()
+    assert first == repeated != after_fix
+
+
+@pytest.mark.parametrize(("path", "old"), [("main.rs", ""), ("docs/proof.md", ""), ("README.md", "old"), ("README.md", "MIT")])
+def test_results_of_other_sources_are_outdated_and_leave_the_page(path, old):
     expect(ran="one two three")
-    mend = commit("main.rs", "mend")
-    expect()
+    commit(path, FILES.get(path, "").replace(old, "new"))
+    expect("--table", code=2, shows="^OUTDATED +one .* passed then")
     expect("two", ran="two")
-    assert re.findall("[0-9a-f]{12}", PAGE.read_text()) == [candidate, mend, candidate]
-    commit("Cargo.toml", 'workspace.package.version = "0.4.0"')
-    expect("--table", code=2, shows=f"^NOT RUN +one .* {candidate} .* 0.3.0$")
+    assert len(re.findall("[0-9a-f]{12}", PAGE.read_text())) == 1
+    expect(ran="one three")
+
+
+def test_commit_during_the_proof_ends_it():
+    script("one", "echo more >main.rs; git -c user.name=test -c user.email=test@example.com commit --all --message more")
+    expect(code=1, ran="one", shows="^INCONCLUSIVE +one")
+
+
+def test_failure_of_a_part_with_its_own_seeds_is_final_for_the_sources():
+    script("two", "exit 1")
+    expect(code=1, ran="one two three")
+    script("two", "")
+    expect("two", code=1, shows="would get another seed")
+    commit("main.rs", "fix")
     expect(ran="one two three")
 
 
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
-@pytest.mark.parametrize("state", ["NOT RUN", "NOT REPEATED"])
-def test_interrupted_proof_ends_its_processes_reports_the_rest_and_goes_on(number, state):
-    if state == "NOT REPEATED":
-        expect(ran="one two three")
+def test_interrupted_proof_ends_its_processes_reports_the_rest_and_goes_on(number):
     script("two", START_DAEMON + "wait")
     proof = start("one", "two", "three")
     try:
@@ -141,7 +164,7 @@ def test_interrupted_proof_ends_its_processes_reports_the_rest_and_goes_on(numbe
     finally:
         proof.send_signal(number)
     output, _ = proof.communicate(timeout=60)
-    table = f"passed +one.*\n{state} +two.*\n{state} +three"
+    table = "passed +one.*\nNOT RUN +two.*\nNOT RUN +three"
     if number != signal.SIGKILL:
         assert proof.returncode == 2
         assert re.search(table, output)
@@ -193,6 +216,7 @@ def test_damaged_page_is_refused_and_kept(old, new):
 
 def test_real_parts_are_recipes_that_take_the_released_build(monkeypatch):
     monkeypatch.chdir(ROOT)
+    assert GATE.keys() >= OWN_SEEDS
     for name in PARTS:
         assert not re.search(r"\bjust \w|target/(release|debug)/meridian(?!-sim)", commands_of(name)), name
 
@@ -205,7 +229,7 @@ def test_gate_workflow_and_guide_have_each_part_of_ci():
     assert find(r"^PARTS=\((.*)\)", ".ci/run") == [" ".join(parts)]
     assert find(r"part: \[(.*)\]", ".github/workflows/ci.yml") == [", ".join(parts)]
     assert find(r"^\| `(\w+)` \|", "CONTRIBUTING.md") == parts
-    assert [words for words in GATE.values() if words.startswith("ci ")] == [f"ci {part}" for part in parts]
+    assert {words for words in GATE.values() if words.startswith("ci ")} == {f"ci {part}" for part in parts}
 
 
 def test_workflow_runs_each_weekly_part():

@@ -1,4 +1,4 @@
-"""Counts a node's instructions for an unchanged poll, a fetch and a delivery, with callgrind. Needs valgrind.
+"""Counts a node's instructions for an unchanged poll, a fetch, a delivery and a write, with callgrind. Needs valgrind.
 
 A count is the difference between a large and a small load of the same duration, divided by their difference in size.
 That keeps the node's idle work and the publishes out. The targets leave out SHA-256, because valgrind hides the
@@ -6,6 +6,8 @@ processor's instructions for it.
 """
 
 import argparse
+import itertools
+import json
 import math
 import re
 import shutil
@@ -13,21 +15,23 @@ import subprocess
 import sys
 import tempfile
 import time
+import uuid
 from collections.abc import Callable, Iterator
 from contextlib import contextmanager
 from dataclasses import dataclass
 from functools import partial
 from pathlib import Path
 
-from harness import require
+from harness import TOKEN, fetch, require
 from nodes import Node, cluster, create, document, report, unserved
-from polls import project
+from polls import GZIP, edited, project
 from results import Results, main
-from sizing import SETTINGS, Clients, Poller, bearer, config_path, unchanged_specs_path, watcher
+from sizing import SETTINGS, Clients, Poller, bearer, config_path, specs_path, unchanged_specs_path, watcher
 
 POLLERS, POLLS_EACH = 200, 25
 FETCHES, FEW_FETCHES = 4_000, 100
 WATCHERS, FEW_WATCHERS, PUBLISHES = 500, 10, 10
+WRITES = 5
 CALLGRIND = "valgrind --tool=callgrind --instr-atstart=no --fair-sched=yes --compress-strings=no --compress-pos=no"
 SHA_256 = re.compile(r"sha2::sha256|sha256_block")
 
@@ -138,12 +142,12 @@ def polls(args: argparse.Namespace, results: Results) -> None:
 
 
 def fetches(args: argparse.Namespace, results: Results) -> None:
-    def fetch(requests: int) -> None:
+    def flood(requests: int) -> None:
         seen = report(callgrind.node.flood("fetched", closed=True, in_flight=8, connections=8, requests=requests, duration="10m"))
         assert not unserved(seen), seen
 
     with under_callgrind(args, {"fetched": ("json", document(1_000))}) as callgrind, callgrind.instrumented():
-        count = callgrind.difference("fetch", partial(fetch, FEW_FETCHES + FETCHES), partial(fetch, FEW_FETCHES))
+        count = callgrind.difference("fetch", partial(flood, FEW_FETCHES + FETCHES), partial(flood, FEW_FETCHES))
     rows(results, "fetch of 1 KB", count, FETCHES)
 
 
@@ -163,7 +167,34 @@ def deliveries(args: argparse.Namespace, results: Results) -> None:
     rows(results, "delivery of 1 KB", count, WATCHERS * PUBLISHES, 14_000, doubt)
 
 
+def writes(args: argparse.Namespace, results: Results) -> None:
+    text, gates = project(), itertools.count()
+
+    def change() -> None:
+        request = {"merge": {f"gate/gate_{next(gates)}": {"salt": uuid.uuid4().hex}}, "request_id": str(uuid.uuid4())}
+        fetch(node.admin, "/objects/flags/live", json.dumps(request), headers={"authorization": f"Bearer {TOKEN}"})
+
+    def change_and_download() -> None:
+        change()
+        with Clients() as clients:
+            clients.open(1, partial(Poller, node, specs_path("flags"), GZIP))
+
+    def repeat(write: Callable[[], object], times: int) -> None:
+        for _ in range(times):
+            write()
+
+    loads: dict[str, tuple[str, Callable[[], object]]] = {
+        "whole": ("whole publish of 432 KB", lambda: node.publish("flags/live", edited(text), "statsig")),
+        "flag": ("one flag in 432 KB", change),
+        "download": ("one flag and its first download", change_and_download),
+    }
+    with under_callgrind(args, {"flags": ("statsig", text)}) as callgrind, callgrind.instrumented():
+        node = callgrind.node
+        for name, (what, write) in loads.items():
+            rows(results, what, callgrind.difference(name, partial(repeat, write, 1 + WRITES), partial(repeat, write, 1)), WRITES)
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--keep", type=Path, metavar="DIR", help="keep callgrind's files here")
-    sys.exit(main(parser, {"polls": polls, "fetches": fetches, "deliveries": deliveries}, enforce=False))
+    sys.exit(main(parser, {"polls": polls, "fetches": fetches, "deliveries": deliveries, "writes": writes}, enforce=False))

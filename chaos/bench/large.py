@@ -16,12 +16,13 @@ import uuid
 from collections.abc import Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing, contextmanager
+from functools import partial
 from pathlib import Path
 from typing import Any, NamedTuple
 
 from harness import REGIONS, CommandError, running
 from nodes import HIGH_LIMITS, Node, cluster, key, lap, report, unserved
-from results import Results, main
+from results import Figures, Results, in_turns, main, ratios
 
 ENVIRONMENT = "large/live"
 SEGMENTS = 100
@@ -167,6 +168,28 @@ def writes(args: argparse.Namespace, results: Results) -> None:
     results.row("polls that were not served", unserved(large.busy_polls), at_most=0)
 
 
+def previous(args: argparse.Namespace, results: Results) -> None:
+    """Publishes beside an earlier program. The first two of each cluster have no earlier index, and are not timed."""
+    if not args.previous:
+        print("SKIPPED large publishes beside an earlier program: give it with --previous")
+        return
+    project = Project(args.document_bytes)
+
+    def publish_next(leader: Node) -> Figures:
+        return {"s": publish(leader, project.write_next(leader.data_dir.with_name("large.statsig.json")))}
+
+    with prepared(args.binary) as own, prepared(args.previous) as earlier:
+        contenders = {"Meridian": partial(publish_next, own), "previous": partial(publish_next, earlier)}
+        in_turns(2, contenders)
+        seen = in_turns(args.rounds, contenders)
+        peak = own.memory_mb("VmHWM") / earlier.memory_mb("VmHWM")
+    what = f"{args.document_bytes / 1e6:g} MB"
+    results.row(
+        f"{what}: publish beside the previous program", ratios(seen["Meridian", "s"], seen["previous", "s"]), "x", at_most=1
+    )
+    results.row(f"{what}: peak memory beside the previous program", peak, "x", at_most=1)
+
+
 def download(address: str, start: threading.Barrier) -> bool:
     """Downloads the project as Statsig's SDKs do, and returns whether the node served it."""
     with closing(http.client.HTTPConnection(address, timeout=120)) as connection:
@@ -220,4 +243,5 @@ if __name__ == "__main__":
     parser.add_argument("--document-bytes", type=int, default=25_000_000, help="the small project has a tenth")
     parser.add_argument("--rounds", type=int, default=5, help="writes of each kind")
     parser.add_argument("--clients", type=int, default=500)
-    sys.exit(main(parser, {"writes": writes, "herd": herd, "refusals": refusals}, enforce=False))
+    parser.add_argument("--previous", help="an earlier program, to compare with")
+    sys.exit(main(parser, {"writes": writes, "previous": previous, "herd": herd, "refusals": refusals}, enforce=False))

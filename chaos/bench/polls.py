@@ -25,7 +25,7 @@ from functools import partial
 from pathlib import Path
 from signal import SIGTERM
 
-from harness import require, reserve_ports, run, running, started, until
+from harness import fetch, require, reserve_ports, run, running, started, until
 from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, key, next_line, spawn
 from results import Figures, Results, in_turns, main, ratios
 
@@ -109,6 +109,11 @@ def project(gates: int = 850, seed: int = 1) -> str:
     specs = {"feature_gates": {f"gate_{index}": gate() for index in range(gates)}, "dynamic_configs": {}, "layer_configs": {}}
     conditions = {"all": {"type": "public", "idType": "userID"}}
     return json.dumps({"has_updates": True, "time": 1, "condition_map": conditions, "experiment_to_layer": {}} | specs)
+
+
+def edited(text: str) -> str:
+    """A generated project with a new salt for its first gate."""
+    return re.sub(r'"salt": "\w+"', f'"salt": "{os.urandom(16).hex()}"', text, count=1)
 
 
 def get(url: str, headers: dict[str, str], directory: Path) -> tuple[bytes, str]:
@@ -216,6 +221,7 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
         with nginx(directory, body, scheme) as unchanged:
             download = Load(unchanged.pids, unchanged.url, GZIP)
             if scheme == "https":
+                compare("unchanged poll over TLS", ours(unchanged_specs), unchanged, max_cpu=1.5)
                 compare("download over TLS", ours(specs, GZIP), download, max_cpu=1, min_rate=1)
                 reconnecting = Load(unchanged.pids, unchanged.url, unchanged.headers | CLOSE)
                 compare("new TLS connection for each poll", ours(unchanged_specs, CLOSE), reconnecting, max_cpu=1, min_rate=1)
@@ -229,10 +235,34 @@ def polls(args: argparse.Namespace, results: Results, scheme: str) -> None:
             compare("download", ours(specs, GZIP), download, max_cpu=1.6, min_rate=0.8)
 
 
+def previous(args: argparse.Namespace, results: Results) -> None:
+    """Unchanged polls, and the memory of an idle node, beside an earlier program."""
+    if not args.previous:
+        print("SKIPPED polls beside an earlier program: give it with --previous")
+        return
+    loads, idle_mb = {}, {}
+    with ExitStack() as stack:
+        for name, binary in ("Meridian", args.binary), ("previous", args.previous):
+            node = stack.enter_context(cluster(binary, SETTINGS, size=1))
+            create(node, PROJECT, "statsig", project())
+            node.restart()
+            specs = f"/v2/download_config_specs/{key(PROJECT)}.json"
+            since = json.loads(fetch(node.http, specs))["time"]
+            idle_mb[name] = node.memory_mb()
+            loads[name] = partial(Load([node.process.pid], f"http://{node.http}{specs}?sinceTime={since}").measure, args.seconds)
+        seen = in_turns(args.rounds, loads)
+    rate, cpu = (ratios(seen["Meridian", figure], seen["previous", figure]) for figure in ("rate", "cpu"))
+    results.row("unchanged poll: rate beside the previous program", rate, "x", at_least=0.97)
+    results.row("unchanged poll: processor time beside the previous program", cpu, "x")
+    for name, megabytes in idle_mb.items():
+        results.row(f"memory of an idle node, {name}", megabytes, "MB")
+
+
 if __name__ == "__main__":
     parser = argparse.ArgumentParser(description=__doc__)
     parser.add_argument("--rounds", type=int, default=5)
     parser.add_argument("--seconds", type=int, default=2, help="length of one measurement; with TLS, three times that")
     parser.add_argument("--document", type=Path, help="a Statsig project; default: a generated one")
-    parts = {"plain": partial(polls, scheme="http"), "tls": partial(polls, scheme="https")}
+    parser.add_argument("--previous", help="an earlier program, to compare with")
+    parts = {"plain": partial(polls, scheme="http"), "tls": partial(polls, scheme="https"), "previous": previous}
     sys.exit(main(parser, parts, enforce=False))

@@ -5,9 +5,12 @@ All settings are defaults except the rate limits of Meridian, because the whole 
 """
 
 import argparse
+import itertools
 import json
+import statistics
 import sys
 import tempfile
+import time
 import urllib.request
 import uuid
 from collections.abc import Callable, Iterator
@@ -19,8 +22,9 @@ from pathlib import Path
 import peers
 from harness import REGIONS, TOKEN, Process, fetch
 from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, key, report, spawn, unserved
-from polls import GZIP, project
+from polls import GZIP, edited, project
 from results import Figures, Results, in_turns, main, ratios
+from sizing import Clients, statsig_stream
 
 NAMES = [f"written-{number}" for number in range(64)]
 # Only the first turn can hold two snapshots, because they get rarer as the state grows.
@@ -29,6 +33,7 @@ MIN_SNAPSHOTS = 3
 GATES = 850
 FLAG_WRITES = 200
 DOWNLOADS = 100
+COMMANDS = 30
 
 
 @dataclass
@@ -143,6 +148,23 @@ def flag(args: argparse.Namespace, results: Results) -> None:
             results.row(f"{what}: processor time beside {name}", beside, "x", at_most=at_most)
 
 
+@contextmanager
+def leaders(args: argparse.Namespace, size: int = 3) -> Iterator[dict[str, Node]]:
+    """The leader of a cluster for each program, with a Statsig project of 432 KB in `flags`."""
+    binaries = {"Meridian": args.binary, "previous": args.previous}
+    with ExitStack() as stack:
+        nodes = {name: stack.enter_context(cluster(binary, HIGH_LIMITS, size)) for name, binary in binaries.items() if binary}
+        for node in nodes.values():
+            create(node, "flags", "statsig", project(GATES))
+        yield nodes
+
+
+def times(results: Results, what: str, seen: dict[tuple[str, str], list[float]]) -> None:
+    results.row(what, seen["Meridian", "ms"], "ms")
+    if previous := seen.get(("previous", "ms")):
+        results.row("  the same, beside the previous program", ratios(seen["Meridian", "ms"], previous), "x", at_most=1)
+
+
 def download(args: argparse.Namespace, results: Results) -> None:
     """The same change on a lone node, and the first download after it, for which the node renders and compresses the project."""
 
@@ -154,21 +176,48 @@ def download(args: argparse.Namespace, results: Results) -> None:
             fetch(node.admin, "/objects/flags/live", json.dumps(change), headers={"authorization": f"Bearer {TOKEN}"})
             with urllib.request.urlopen(specs) as response:
                 body = response.read()
-        return {"cpu": 1e3 * (node.cpu_seconds() - before) / DOWNLOADS, "size": len(body) / 1e3}
+        return {"ms": 1e3 * (node.cpu_seconds() - before) / DOWNLOADS, "size": len(body) / 1e3}
 
-    with ExitStack() as stack:
-        binaries = {"Meridian": args.binary, "previous": args.previous}
-        nodes = {name: stack.enter_context(cluster(binary, HIGH_LIMITS, size=1)) for name, binary in binaries.items() if binary}
-        for node in nodes.values():
-            create(node, "flags", "statsig", project(GATES))
+    with leaders(args, size=1) as nodes:
         seen = in_turns(args.rounds, {name: partial(change_and_download, node) for name, node in nodes.items()})
-    what = "one flag and its first download"
+    times(results, "one flag and its first download: processor time", seen)
     for name in nodes:
-        results.row(f"{what}, {name}: processor time", seen[name, "cpu"], "ms")
-        results.row(f"{what}, {name}: size with gzip", seen[name, "size"], "KB")
-    if args.previous:
-        beside = ratios(seen["Meridian", "cpu"], seen["previous", "cpu"])
-        results.row(f"{what}: processor time beside previous", beside, "x", at_most=1)
+        results.row(f"size of that download with gzip, {name}", seen[name, "size"], "KB")
+
+
+def whole(args: argparse.Namespace, results: Results) -> None:
+    """A pipeline's job: `meridian publish` sends the whole project of 432 KB, in which one flag differs."""
+    text = project(GATES)
+
+    def publish(leader: Node) -> Figures:
+        before = leader.cpu_seconds()
+        for _ in range(COMMANDS):
+            leader.publish("flags/live", edited(text), "statsig")
+        return {"ms": 1e3 * (leader.cpu_seconds() - before) / COMMANDS}
+
+    with leaders(args) as nodes:
+        seen = in_turns(args.rounds, {name: partial(publish, leader) for name, leader in nodes.items()})
+    times(results, "a whole publish of 432 KB: processor time of the leader", seen)
+
+
+def stop(args: argparse.Namespace, results: Results) -> None:
+    """The time from the start of `meridian flag stop` until Statsig's stream has the project of 432 KB, with gzip."""
+
+    def stop_flags(leader: Node, numbers: Iterator[int]) -> Figures:
+        times_ms = []
+        with Clients() as clients:
+            streams = clients.open(1, partial(statsig_stream, leader, "flags", {"grpc-accept-encoding": "gzip"}))
+            for number in itertools.islice(numbers, COMMANDS):
+                began = time.monotonic()
+                command = leader.start("flag", "stop", "flags/live", f"gate_{number}", "--now", "--reason", "benchmark")
+                clients.await_next(streams)
+                times_ms.append(1e3 * (time.monotonic() - began))
+                report(command)
+        return {"ms": statistics.median(times_ms)}
+
+    with leaders(args) as nodes:
+        seen = in_turns(args.rounds, {name: partial(stop_flags, leader, itertools.count()) for name, leader in nodes.items()})
+    times(results, "a stop in 432 KB: from the command to the first client", seen)
 
 
 def mix(args: argparse.Namespace, results: Results) -> None:
@@ -191,4 +240,5 @@ if __name__ == "__main__":
     parser.add_argument("--rounds", type=int, default=3)
     parser.add_argument("--seconds", type=int, default=5, help="length of one measurement")
     parser.add_argument("--writes", type=int, default=180_000, help="of each cluster, for the processor time")
-    sys.exit(main(parser, {"rate": rate, "cost": cost, "flag": flag, "download": download, "mix": mix}, enforce=False))
+    parts = {"rate": rate, "cost": cost, "flag": flag, "download": download, "whole": whole, "stop": stop, "mix": mix}
+    sys.exit(main(parser, parts, enforce=False))

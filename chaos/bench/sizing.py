@@ -210,6 +210,11 @@ def watcher(node: Node, name: str, tls: ssl.SSLContext | None = None, *, takes_p
     return GrpcStream(node, "/meridian.config.v1.ConfigService/WatchConfig", message, bearer(name), tls)
 
 
+def statsig_stream(node: Node, name: str, headers: Headers) -> GrpcStream:
+    message = bytes([0x0A, len(key(name))]) + key(name).encode() + bytes([0x18, 2])
+    return GrpcStream(node, "/statsig_forward_proxy.StatsigForwardProxy/StreamConfigSpec", message, headers)
+
+
 def unchanged_specs_path(node: Node, name: str, tls: ssl.SSLContext | None = None) -> str:
     with Clients() as clients:
         [poller] = clients.open(1, partial(Poller, node, specs_path(name), {}, tls))
@@ -265,10 +270,6 @@ def varied_documents() -> dict[str, str]:
 def change(args: argparse.Namespace, results: Results) -> None:
     """The bytes that one client receives when an operator stops one flag."""
 
-    def statsig(headers: Headers) -> Client:
-        message = bytes([0x0A, len(key("statsig"))]) + key("statsig").encode() + bytes([0x18, 2])
-        return GrpcStream(node, "/statsig_forward_proxy.StatsigForwardProxy/StreamConfigSpec", message, headers)
-
     def flagd(headers: Headers) -> Client:
         return GrpcStream(node, "/flagd.sync.v1.FlagSyncService/SyncFlags", b"", bearer("flagd") | headers)
 
@@ -295,7 +296,7 @@ def change(args: argparse.Namespace, results: Results) -> None:
         for name, text in varied_documents().items():
             create(node, name, name, text)
         kinds = both("Statsig's poll", partial(Poller, node, specs_path("statsig")), GZIP)
-        kinds |= both("Statsig's stream", statsig, grpc_gzip)
+        kinds |= both("Statsig's stream", partial(statsig_stream, node, "statsig"), grpc_gzip)
         kinds["native stream, whole"] = partial(watcher, node, "statsig")
         kinds["native stream, patch"] = partial(watcher, node, "statsig", takes_patch=True)
         measure("statsig", first_gate(args), kinds)

@@ -63,6 +63,8 @@ async fn staleness_grows_without_quorum_and_recovers() {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn barrier_shows_earlier_commits_on_every_node() {
     let (cluster, at) = Cluster::with_environment(3).await;
+    // Two nodes suffice for a commit, and the third refuses a barrier until it has heard of the leader.
+    cluster.leader().await;
     for n in 0..30 {
         let committed = cluster.publish(&at, &n.to_string()).await;
         // Concurrent barriers share a request, and each must hold.

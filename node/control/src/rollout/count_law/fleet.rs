@@ -280,6 +280,14 @@ impl World {
 
     /// A client polls or opens a stream, at any node.
     fn call(&mut self, number: usize) {
+        // The clients of a revoked key leave the count, and an agent reports its pollers under the new key only when they poll.
+        if let Client { kind: Kind::Agent(own), key, .. } = self.clients[number]
+            && self.keys.state(key) == KeyState::Revoked
+        {
+            let pollers =
+                self.clients.iter_mut().filter(|it| it.agent == Some(own) && it.kind == Kind::Poller);
+            pollers.for_each(|poller| poller.fault = None);
+        }
         let client = &mut self.clients[number];
         let now_s = self.now_s.load(Relaxed);
         if client.fault != Some(Fault::Denied) && self.keys.state(client.key) != KeyState::Valid {

@@ -4,19 +4,17 @@
 GATE = {
     "image": "image",
     "packaging-install": "deb packaging-install",
-    "chaos-stop": "sdk-scenario stop --seed $CI_SEED",
+    "chaos-stop": "sdk-scenario stop",
     "bench-uptime": "measure uptime",
     "laws": "laws",
     "chaos-upgrade": "chaos-upgrade",
-    "chaos-random": "sdk-scenario random --seed $CI_SEED",
+    "chaos-random": "sdk-scenario random",
     "terraform-law": "terraform-seeds 2",
     **{f"ci-{part}": f"ci {part}" for part in ("outages", "api", "clients", "simulation", "deployment", "default")},
     "chaos-production": "chaos-production",
     # It comes last, because it rewrites a page that the programs embed.
     "clients": "clients",
 }
-# These ignore CI_SEED and draw new seeds in each run, so their failure is final for the sources.
-OWN_SEEDS = {"chaos-upgrade", "chaos-production", "clients"}
 
 # .github/workflows/weekly.yml runs these. They hold up no release, so their results are not recorded.
 WEEKLY = {

@@ -10,7 +10,7 @@ import time
 from pathlib import Path
 
 import pytest
-from parts import GATE, OWN_SEEDS, WEEKLY
+from parts import GATE, WEEKLY
 from proof import HERE, PARTS, commands_of
 from results import PAGE
 
@@ -21,7 +21,6 @@ FILES = {
 GATE = {"one": "step one", "two": "step two", "three": "step three"}
 WEEKLY = {"soak": "step soak"}
 EXCUSED_SKIPS = {"three": "as root"}
-OWN_SEEDS = {"two"}
 OUTPUTS = ("docs/proof/",)
 LIMIT_S = 600
 """,
@@ -145,15 +144,6 @@ def test_commit_during_the_proof_ends_it():
     expect(code=1, ran="one", shows="^INCONCLUSIVE +one")
 
 
-def test_failure_of_a_part_with_its_own_seeds_is_final_for_the_sources():
-    script("two", "exit 1")
-    expect(code=1, ran="one two three")
-    script("two", "")
-    expect("two", code=1, shows="would get another seed")
-    commit("main.rs", "fix")
-    expect(ran="one two three")
-
-
 @pytest.mark.parametrize("number", [signal.SIGINT, signal.SIGTERM, signal.SIGKILL])
 def test_interrupted_proof_ends_its_processes_reports_the_rest_and_goes_on(number):
     script("two", START_DAEMON + "wait")
@@ -216,7 +206,6 @@ def test_damaged_page_is_refused_and_kept(old, new):
 
 def test_real_parts_are_recipes_that_take_the_released_build(monkeypatch):
     monkeypatch.chdir(ROOT)
-    assert GATE.keys() >= OWN_SEEDS
     for name in PARTS:
         assert not re.search(r"\bjust \w|target/(release|debug)/meridian(?!-sim)", commands_of(name)), name
 

@@ -39,7 +39,7 @@ pub struct Args {
     #[arg(long, value_name = "FILE")]
     binary: Option<PathBuf>,
 
-    /// Repeat the random choices of an earlier run; timing still varies [default: the scenario's, else random]
+    /// Repeat the random choices of an earlier run; timing still varies [default: the scenario's, else CI_SEED, else random]
     #[arg(long, value_name = "N")]
     seed: Option<u64>,
 
@@ -160,8 +160,13 @@ fn needs(scenario: &Scenario, duration: Duration) -> BTreeSet<Facility> {
 async fn run_isolated(args: &Args, dir: &Path, files: &Path) -> anyhow::Result<u8> {
     let mut scenario = Scenario::load(&args.scenario)?;
     let dir = dir.canonicalize()?;
+    let ci_seed = std::env::var("CI_SEED").ok().and_then(|seed| seed.parse().ok());
     // A short seed is easier to type.
-    let seed = args.seed.or(scenario.seed()).unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 >> 40);
+    let seed = args
+        .seed
+        .or(scenario.seed())
+        .or(ci_seed)
+        .unwrap_or_else(|| uuid::Uuid::new_v4().as_u64_pair().0 >> 40);
     let round_s = scenario.duration(args.duration).as_secs();
     if let Some(plan) = scenario.draw(seed, round_s).map_err(UsageError::of)? {
         let file = dir.join(format!("plan-{seed}.toml"));

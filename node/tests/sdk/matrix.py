@@ -57,14 +57,17 @@ def parse():
     )
     parser.add_argument("--install", action="store_true", help="only install and build the clients")
     parser.add_argument(
-        "--proof", action="store_true", help="10,000 evaluations on three new seeds; without words, writes the table"
+        "--proof",
+        action="store_true",
+        help="10,000 evaluations on three seeds, from CI_SEED or new; without words, writes the table",
     )
     parser.add_argument(
         "--seed", type=int, action="append", dest="seeds", metavar="N", help="repeats the flags of an earlier run"
     )
     options = parser.parse_intermixed_args()
     options.count = 10_000 if options.proof else 1_000
-    options.seeds = options.seeds or ([int.from_bytes(os.urandom(3), "big") for _ in range(3)] if options.proof else [1])
+    first_seed = int(os.environ.get("CI_SEED") or int.from_bytes(os.urandom(3), "big"))
+    options.seeds = options.seeds or ([first_seed + number for number in range(3)] if options.proof else [1])
     options.documents = {word: json.loads(Path(word).read_bytes()) for word in options.words if word.endswith(".json")}
     options.checks = [word for word in options.words if word in CHECKS_OF_PROOF]
     options.names = set(options.words) - {*options.documents, *options.checks}

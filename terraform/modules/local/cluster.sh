@@ -5,6 +5,8 @@
 #   CLUSTER-region-NAME    a bridge for the nodes of a region; its `uplink` is the way to the others
 #   CLUSTER-node-NAME      one node
 set -euo pipefail
+# The steps need the first token, whatever the shell that runs Terraform has.
+unset MERIDIAN_TOKEN
 
 wan=$CLUSTER-wan
 region=$CLUSTER-region-${REGION:-}
@@ -251,7 +253,7 @@ write_command() {
     cat >"$DIRECTORY/meridian" <<SCRIPT
 #!/bin/sh
 # The operator's commands for this cluster, such as: $DIRECTORY/meridian status
-export MERIDIAN_CA='$DIRECTORY/certificates/ca.pem' MERIDIAN_TOKEN="\$(cat '$DIRECTORY/operator-token')"
+export MERIDIAN_CA='$DIRECTORY/certificates/ca.pem' MERIDIAN_TOKEN="\${MERIDIAN_TOKEN:-\$(cat '$DIRECTORY/operator-token')}"
 export MERIDIAN_ENDPOINTS='$ENDPOINTS'
 exec nsenter --net='/run/netns/$wan' '$MERIDIAN' "\$@"
 SCRIPT

@@ -25,7 +25,7 @@ pub struct Create {
     #[arg(long, value_name = "NAME")]
     target: Vec<String>,
     /// Only users who meet this: country=DE,AT or 'country!=DE' or 'email ends_with @shop.com'. May be repeated, and all
-    /// must hold
+    /// must hold. The user's id is targetingKey in flagd, userID in Statsig and userId in Unleash
     ///
     /// The operators, of which each format has most: is_one_of, is_none_of, contains, contains_none, starts_with,
     /// starts_with_none, ends_with, ends_with_none, matches, equals, below, at_most, above, at_least, version_is,

@@ -26,7 +26,7 @@ mod unleash;
 
 use std::fmt;
 
-use change::Accepted;
+use change::{Accepted, Content};
 use dialect::Dialect;
 pub(crate) use findings::Findings;
 use json::{Node, find};
@@ -98,6 +98,7 @@ pub(crate) fn check_parts(
     concerns: &dyn Fn(&Path<'_>) -> bool,
 ) -> Option<Report> {
     let mut findings = Findings::new(options, concerns);
+    let mut content = Content::Filled;
     let limit = max_checked_bytes(format);
     if document.len() > limit {
         let text = format_args!(
@@ -109,20 +110,21 @@ pub(crate) fn check_parts(
         findings.error(rule::DOCUMENT_TOO_LARGE, &Path::Root, text);
     } else if format.is_opaque() {
         text::check(document, &mut findings);
-    } else if let Some(root) = json::parse(document, &mut findings) {
-        match other_format(format, root) {
-            Some(other) => {
-                let title = dialect(other).title;
-                let text = format_args!("this is {title}: publish it in the format {other}");
-                findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, text);
-            }
-            None => {
-                (dialect(format).check)(root, &mut findings);
-                crate::objects::safe_value::check(format, root, &mut findings);
-            }
-        }
+        content = Content::of(format, document);
+    } else if let Some(parsed) = json::parse(document, &mut findings) {
+        content = Content::of_json(format, parsed.root());
+        check_json(format, parsed.root(), &mut findings);
     }
-    (!findings.is_cancelled()).then(|| findings.report())
+    (!findings.is_cancelled()).then(|| Report { content, ..findings.report() })
+}
+
+fn check_json(format: Format, root: Node<'_>, findings: &mut Findings) {
+    if let Some(other) = other_format(format, root) {
+        let text = format_args!("this is {}: publish it in the format {other}", dialect(other).title);
+        return findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, text);
+    }
+    (dialect(format).check)(root, findings);
+    crate::objects::safe_value::check(format, root, findings);
 }
 
 /// Recognizes a document of another format, in which the rules would find only missing keys. The map of a format's
@@ -211,6 +213,7 @@ pub mod rule {
         RULES_COUNTRY = "rules/country";
         RULES_IGNORED = "rules/ignored";
         RULES_UNUSED_DEFAULT = "rules/unused-default";
+        RULES_USER_ID = "rules/user-id";
         STATSIG_DISABLED_WITH_RULES = "statsig/disabled-with-rules";
         STATSIG_GATE_CYCLE = "statsig/gate-cycle";
         STATSIG_MISSING_KEY = "statsig/missing-key";
@@ -294,6 +297,8 @@ pub struct Report {
     findings: Vec<Finding>,
     /// False only if no flag declares a safe value.
     pub has_safe_values: bool,
+    /// How much an accepted document holds.
+    pub content: Content,
 }
 
 impl Report {

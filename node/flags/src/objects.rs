@@ -11,7 +11,7 @@ mod edit;
 mod error;
 mod index;
 pub(crate) mod nested;
-mod outline;
+pub(crate) mod outline;
 pub mod payload;
 mod resume;
 mod rewording;

@@ -11,6 +11,7 @@ pub mod words;
 
 use std::sync::Arc;
 
+use bytes::Bytes;
 use meridian_flags::objects::{Id, Index, ObjectError, TooManyObjects};
 use meridian_model::facts::ChangedIds;
 use meridian_model::{Digest, Document, Format, Release};
@@ -170,11 +171,21 @@ impl Objects {
 
     /// Makes and keeps an index on this thread, so the work is not lost if the request has ended meanwhile.
     pub fn make_index(&self, document: &Document) -> Result<Indexed, Error> {
-        let started = Instant::now();
-        let index = Index::new(document.format, document.open().map_err(cache::Error::from)?).map(Arc::new);
-        self.0.index_seconds.observe(started.elapsed().as_secs_f64());
+        let index = self.index_plain(document.format, document.open().map_err(cache::Error::from)?, None);
         self.keep_index(document, index.clone());
         Ok(index)
+    }
+
+    /// Makes an index without keeping it. It scans only the objects that a `similar` one of this format lacks. Blocks.
+    #[doc(hidden)]
+    pub fn index_plain(&self, format: Format, plain: Bytes, similar: Option<&Index>) -> Indexed {
+        let started = Instant::now();
+        let index = match similar {
+            Some(similar) => similar.edited(plain),
+            None => Index::new(format, plain),
+        };
+        self.0.index_seconds.observe(started.elapsed().as_secs_f64());
+        index.map(Arc::new)
     }
 
     pub fn keep_index(&self, document: &Document, index: Indexed) {

@@ -126,15 +126,17 @@ async fn changed_types(
     new: &Document,
 ) -> Result<Vec<Finding>, WriteError> {
     documents.check_leader_for_commit()?;
-    let old = documents.served_or_stored(old).await?;
-    let new = new.clone();
     let is_small = old.size_bytes.max(new.size_bytes) <= MAX_INLINE_BYTES;
-    let compare = move || {
-        let plain = old.open().ok().zip(new.open().ok());
-        Ok(plain
-            .map(|(before, after)| change::changed_types(new.format, &before, &after))
-            .unwrap_or_default())
-    };
+    // The record of the changed ids needs both indexes anyway.
+    if !is_small
+        && let Ok(old) = documents.index_of(old).await?
+        && let Ok(new) = documents.index(new).await?
+    {
+        return documents.run(move || Ok(change::changed_types_of_indexed(&old, &new))).await;
+    }
+    let format = new.format;
+    let (old, new) = (documents.plain_of(old).await?, documents.plain(new).await?);
+    let compare = move || Ok(change::changed_types(format, &old, &new));
     if is_small { compare() } else { documents.run(compare).await }
 }
 

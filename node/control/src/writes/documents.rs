@@ -3,8 +3,9 @@
 //! All work waits in the lanes of writes, so the questions of readers never delay a kill switch.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
+use bytes::Bytes;
 use meridian_flags::formats::change::Content;
 use meridian_flags::objects::{Index, TooManyObjects};
 use meridian_model::state::Directory;
@@ -32,11 +33,13 @@ pub(super) struct Documents<'a> {
     write: &'a Write,
     /// The indexes that the write has used, so that it makes none twice.
     indexes: Mutex<Vec<((Format, Digest), Indexed)>>,
+    /// The plain bytes of the document that the write has brought, so that nothing decompresses and hashes it again.
+    sent: OnceLock<(Digest, Bytes)>,
 }
 
 impl<'a> Documents<'a> {
     pub(super) fn new(shared: &'a Shared, sender: &'a Sender, write: &'a Write) -> Self {
-        Self { shared, sender, write, indexes: Mutex::default() }
+        Self { shared, sender, write, indexes: Mutex::default(), sent: OnceLock::new() }
     }
 
     /// Runs blocking work in the lane of this write.
@@ -62,6 +65,14 @@ impl<'a> Documents<'a> {
 
     pub(super) fn without_safe_values(&self) -> &WithoutSafeValues {
         &self.shared.without_safe_values
+    }
+
+    pub(super) fn keep_sent(&self, digest: Digest, plain: Bytes) {
+        self.sent.get_or_init(|| (digest, plain));
+    }
+
+    fn sent(&self, digest: Digest) -> Option<Bytes> {
+        self.sent.get().filter(|(sent, _)| *sent == digest).map(|(_, plain)| plain.clone())
     }
 
     pub(super) fn add_index(&self, document: &Document, index: Arc<Index>) {
@@ -113,18 +124,31 @@ impl<'a> Documents<'a> {
 
     /// Reads the document of a release to see how much it holds.
     pub(super) async fn content(&self, release: &Release) -> Result<Content, WriteError> {
-        let turn = self.turn().await?;
         let format = release.format;
-        let plain = cache::open(self.stored(release).await?).await.map_err(objects::Error::from)?;
-        run(turn, move || Ok(Content::of(format, &plain))).await
+        let plain = self.plain_of(release).await?;
+        self.run(move || Ok(Content::of(format, &plain))).await
     }
 
-    /// Like [`Self::stored`], without a read of the disk if this node serves the release.
-    pub(super) async fn served_or_stored(&self, release: &Release) -> Result<Document, WriteError> {
+    pub(super) async fn plain(&self, document: &Document) -> Result<Bytes, WriteError> {
+        match self.sent(document.digest) {
+            Some(plain) => Ok(plain),
+            None => Ok(cache::open(document.clone()).await.map_err(objects::Error::from)?),
+        }
+    }
+
+    /// Reads the disk only if this node neither serves the release nor has its index.
+    pub(super) async fn plain_of(&self, release: &Release) -> Result<Bytes, WriteError> {
         let served = self.shared.handle.catalog().view().served(&self.write.at).cloned();
-        match served.filter(|served| served.release.version == release.version) {
-            Some(served) => Ok(served.document.clone()),
-            None => self.stored(release).await,
+        let served = served.filter(|served| served.release.version == release.version);
+        if let Some(plain) = served.as_ref().and_then(|served| served.plain()) {
+            return Ok(plain.clone());
+        }
+        if let Some(Ok(index)) = self.cache().cached_index((release.format, release.digest)) {
+            return Ok(index.document().clone());
+        }
+        match served {
+            Some(served) => self.plain(&served.document).await,
+            None => self.plain(&self.stored(release).await?).await,
         }
     }
 
@@ -153,18 +177,35 @@ impl<'a> Documents<'a> {
                     || !matches!(self.write.what, What::Document { .. });
                 let turn = self.turn().await?;
                 let document = load.await?;
+                let sent = self.sent(document.digest);
+                let similar = self.last_index(document.format);
                 run(turn, move || {
+                    let plain = match sent {
+                        // A copy, because the index would otherwise keep the whole buffer of the request.
+                        Some(sent) => Bytes::copy_from_slice(&sent),
+                        None => document.open().map_err(|error| objects::Error::Render(error.into()))?,
+                    };
+                    let index = objects.index_plain(document.format, plain, similar.as_deref());
                     if is_kept {
-                        return Ok(objects.make_index(&document)?);
+                        objects.keep_index(&document, index.clone());
                     }
-                    let plain = document.open().map_err(|error| objects::Error::Render(error.into()))?;
-                    Ok(Index::new(document.format, plain).map(Arc::new))
+                    Ok(index)
                 })
                 .await?
             }
         };
         self.indexes.lock().push((key, index.clone()));
         Ok(index)
+    }
+
+    /// The documents of one write usually differ in a few objects, so each index is made from the one before it.
+    fn last_index(&self, format: Format) -> Option<Arc<Index>> {
+        let indexes = self.indexes.lock();
+        indexes
+            .iter()
+            .rev()
+            .filter_map(|(_, index)| index.clone().ok())
+            .find(|index| index.format() == format)
     }
 
     /// Waits for a core in the lane of this write.

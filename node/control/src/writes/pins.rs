@@ -144,11 +144,11 @@ impl Pins<'_> {
         pin_check: &mut PinCheck,
     ) -> Result<(), WriteError> {
         self.documents.check_leader_for_commit()?;
-        let sent = self.documents.index(document).await?.ok();
         let served = match self.documents.served_indexes(self.directory).await {
             Err(WriteError::Read(_) | WriteError::Index(_)) => Vec::new(),
             served => served?,
         };
+        let sent = self.documents.index(document).await?.ok();
         let head = self.directory.head(&self.write.at);
         let mut pins = self.all();
         if planted("stops-skip-source") && writer.origin == Origin::Apply {

@@ -6,7 +6,6 @@ use meridian_flags::formats::Finding;
 use meridian_flags::objects::{SAFE_VALUE, removed_safe_values};
 use meridian_model::{Digest, Document};
 use meridian_replication::platform::offload;
-use meridian_serve::render::cache;
 use parking_lot::Mutex;
 
 use super::attempt::Attempt;
@@ -36,10 +35,7 @@ pub(super) async fn removal(attempt: &Attempt<'_>, new: &Document) -> Option<Fin
         return None;
     }
     documents.check_leader_for_commit().ok()?;
-    let plain = match documents.cache().cached_index((old.format, old.digest)) {
-        Some(index) => index.ok()?.document().clone(),
-        None => cache::open(documents.stored(old).await.ok()?).await.ok()?,
-    };
+    let plain = documents.plain_of(old).await.ok()?;
     if !offload(move || str::from_utf8(&plain).is_ok_and(|text| text.contains(SAFE_VALUE))).await.ok()? {
         return None;
     }

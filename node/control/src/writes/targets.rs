@@ -38,13 +38,13 @@ pub(super) async fn review_targets(
             "{at} has keys with targets, which cannot read a text: publish it in an environment of its own"
         )));
     }
-    let Ok(new) = documents.index(document).await? else {
-        return if keys.bound.is_empty() { Ok(Vec::new()) } else { Err(Conflict::NoPayloads.into()) };
-    };
     let old = match directory.environment(at).and_then(|found| directory.release(at, found.head)) {
         // A release that cannot be read or indexed must not block its own replacement.
         Some(newest) => documents.index_of(newest).await.ok().and_then(Result::ok),
         None => None,
+    };
+    let Ok(new) = documents.index(document).await? else {
+        return if keys.bound.is_empty() { Ok(Vec::new()) } else { Err(Conflict::NoPayloads.into()) };
     };
     documents.run(move || Ok(keys.warnings(old.as_deref(), &new))).await
 }

@@ -86,6 +86,7 @@ pub(super) async fn validate(
                 })
                 .await?
         };
+    documents.keep_sent(valid.document.digest, plain.clone());
     if !valid.has_safe_values && options.mode == Mode::Commit {
         documents.without_safe_values().add(valid.document.digest);
     }
@@ -109,8 +110,8 @@ fn seal(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, Wr
     if !report.is_accepted() {
         return Err(WriteError::InvalidDocument(report.errors().cloned().collect()));
     }
-    let (content, warnings) = (Content::of(format, plain), report.findings().to_vec());
-    Ok(Valid { document, content, warnings, has_safe_values: report.has_safe_values })
+    let warnings = report.findings().to_vec();
+    Ok(Valid { document, content: report.content, warnings, has_safe_values: report.has_safe_values })
 }
 
 #[cfg(test)]

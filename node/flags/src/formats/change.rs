@@ -10,7 +10,7 @@ use super::{Finding, Severity, rule};
 
 mod types;
 
-pub use types::{changed_types, has_typed_values};
+pub use types::{changed_types, changed_types_of_indexed, has_typed_values};
 
 /// The rules whose findings an operator accepts, each by the last part of its name.
 #[derive(Clone, Debug, Default)]
@@ -32,20 +32,26 @@ impl Accepted {
 }
 
 /// How much a document holds.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Content {
     Null,
     /// No gates, configs and layers; no flags; a blank text; or `{}`, `[]` and `""`.
     Empty,
+    #[default]
     Filled,
 }
 
 impl Content {
     /// Skims a document that has passed [`check`](super::check).
     pub fn of(format: Format, document: &[u8]) -> Self {
-        let root = Node::checked(document);
+        if !format.is_opaque() {
+            return Self::of_json(format, Node::checked(document));
+        }
+        if without_byte_order_mark(document).trim_ascii().is_empty() { Self::Empty } else { Self::Filled }
+    }
+
+    pub(super) fn of_json(format: Format, root: Node<'_>) -> Self {
         let is_empty = match format.types() {
-            [] => without_byte_order_mark(document).trim_ascii().is_empty(),
             [Type::Entry] if root.kind() == Kind::Null => return Self::Null,
             [Type::Entry] => root.is_empty(),
             _ => root

@@ -96,6 +96,6 @@ impl<'a> Findings<'a> {
         });
         let mut findings: Vec<_> = kept.chain(more).collect();
         findings.sort_by_key(|finding| finding.severity == Severity::Warning);
-        Report { findings, has_safe_values: self.has_safe_values }
+        Report { findings, has_safe_values: self.has_safe_values, ..Report::default() }
     }
 }

@@ -1,6 +1,8 @@
 //! Rules for all JSON documents, and lazy access to their values. No tree is built, so memory stays near the
 //! size of the document.
 
+mod table;
+
 use std::borrow::Cow;
 use std::collections::BTreeSet;
 use std::fmt;
@@ -9,11 +11,15 @@ use serde::Deserialize;
 use serde::de::{DeserializeSeed, Deserializer, Error as _, MapAccess, SeqAccess, Visitor};
 use serde_json::value::RawValue;
 
+use self::table::{Container, Parsed, children, string_bytes};
 use super::path::{Path, Quoted};
 use super::{Findings, not_json, rule};
 
-/// Checks for UTF-8, JSON of at most 127 levels, and unique keys. `None` if the document is not JSON.
-pub(super) fn parse<'a>(document: &'a [u8], findings: &mut Findings) -> Option<Node<'a>> {
+/// The limit of `serde_json`, which keeps the stack small.
+pub(super) const MAX_LEVELS: usize = 127;
+
+/// Checks for UTF-8, JSON of at most [`MAX_LEVELS`], and unique keys. `None` if the document is not JSON.
+pub(super) fn parse<'a>(document: &'a [u8], findings: &mut Findings) -> Option<Parsed<'a>> {
     let text = not_json::text(document)
         .map_err(|cause| findings.error(rule::JSON_NOT_UTF8, &Path::Root, format_args!("{cause}")))
         .ok()?;
@@ -23,7 +29,7 @@ pub(super) fn parse<'a>(document: &'a [u8], findings: &mut Findings) -> Option<N
         findings.error(rule::JSON_INVALID, &Path::Root, format_args!("{}", not_json::explain(text, &error)));
         return None;
     }
-    Some(Node(text.trim_ascii()))
+    Some(Parsed::new(text))
 }
 
 /// Visits every value in one pass.
@@ -132,23 +138,27 @@ impl fmt::Display for Kind {
 
 /// One value of a document that [`parse`] has read. Reading it again cannot fail.
 #[derive(Clone, Copy)]
-pub(crate) struct Node<'a>(&'a str);
+pub(crate) struct Node<'a> {
+    text: &'a str,
+    /// The rows of an object or an array in the table of its document. Without them, each reading parses the whole text.
+    table: &'a [Container],
+}
 
 impl<'a> Node<'a> {
     /// The root of a document that passed [`parse`] earlier. Any other text has no members.
     pub(crate) fn checked(document: &'a [u8]) -> Self {
-        Self(std::str::from_utf8(document).unwrap_or_default().trim_ascii())
+        Self::of(std::str::from_utf8(document).unwrap_or_default())
     }
 
     /// A value in text that is known to be JSON.
     pub(crate) fn of(json: &'a str) -> Self {
-        Self(json.trim_ascii())
+        Self { text: json.trim_ascii(), table: &[] }
     }
 
     /// The value that `text` begins with.
     pub(crate) fn leading(text: &'a str) -> Option<Self> {
         let value = <&RawValue>::deserialize(&mut serde_json::Deserializer::from_str(text)).ok()?;
-        Some(Self(value.get()))
+        Some(Self::of(value.get()))
     }
 
     /// The object or array that `text` begins with. `value_bytes` gets the key of each entry, if it has one, and the text
@@ -168,32 +178,32 @@ impl<'a> Node<'a> {
             if has_keys {
                 let quoted = Self::leading(rest)?;
                 key = Some(quoted.string()?);
-                rest = after(&rest[quoted.0.len()..], ':')?;
+                rest = after(&rest[quoted.text.len()..], ':')?;
             }
             rest = rest[value_bytes(key.as_deref(), rest)?..].trim_ascii_start();
         }
-        Some(Self(&text[..=text.len() - rest.len()]))
+        Some(Self::of(&text[..=text.len() - rest.len()]))
     }
 
     /// Its position in the text that it was read from.
     pub(crate) fn span_in(self, whole: &[u8]) -> std::ops::Range<usize> {
-        let start = self.0.as_ptr().addr() - whole.as_ptr().addr();
-        start..start + self.0.len()
+        let start = self.text.as_ptr().addr() - whole.as_ptr().addr();
+        start..start + self.text.len()
     }
 
     /// Whether this is `{}`, `[]` or `""`.
     pub(crate) fn is_empty(self) -> bool {
-        let inside = self.0.strip_prefix(['{', '[']);
-        inside.map_or(self.0 == "\"\"", |inside| inside.trim_ascii_start().len() == 1)
+        let inside = self.text.strip_prefix(['{', '[']);
+        inside.map_or(self.text == "\"\"", |inside| inside.trim_ascii_start().len() == 1)
     }
 
     /// The source text.
     pub(crate) fn text(self) -> &'a str {
-        self.0
+        self.text
     }
 
     pub(crate) fn kind(self) -> Kind {
-        match self.0.as_bytes().first() {
+        match self.text.as_bytes().first() {
             Some(b'{') => Kind::Object,
             Some(b'[') => Kind::Array,
             Some(b'"') => Kind::String,
@@ -205,7 +215,11 @@ impl<'a> Node<'a> {
 
     /// The members of an object, in document order. Empty for other types.
     pub(crate) fn members(self) -> Vec<(Cow<'a, str>, Self)> {
-        self.read::<InOrder<'a>>(Kind::Object).map_or_else(Vec::new, |InOrder(members)| members)
+        if self.table.is_empty() || self.kind() != Kind::Object {
+            return self.read::<InOrder<'a>>(Kind::Object).map_or_else(Vec::new, |InOrder(members)| members);
+        }
+        let mut children = children(self);
+        std::iter::from_fn(|| Some((children.next()?.string()?, children.next()?))).collect()
     }
 
     /// The member of an object with this key.
@@ -215,11 +229,18 @@ impl<'a> Node<'a> {
 
     /// The items of an array. Empty for other types.
     pub(crate) fn items(self) -> Vec<Self> {
+        if !self.table.is_empty() && self.kind() == Kind::Array {
+            return children(self).collect();
+        }
         let raw: Vec<&'a RawValue> = self.read(Kind::Array).unwrap_or_default();
-        raw.into_iter().map(|item| Self(item.get())).collect()
+        raw.into_iter().map(|item| Self::of(item.get())).collect()
     }
 
     pub(crate) fn string(self) -> Option<Cow<'a, str>> {
+        let inside = self.text.strip_prefix('"')?.strip_suffix('"')?;
+        if inside.bytes().all(|byte| !matches!(byte, b'\\' | b'"' | ..b' ')) {
+            return Some(inside.into());
+        }
         self.read(Kind::String).map(|Key(text)| text)
     }
 
@@ -229,39 +250,34 @@ impl<'a> Node<'a> {
 
     /// A number written without fraction and exponent.
     pub(crate) fn integer(self) -> Option<i128> {
-        self.0.parse().ok()
+        self.text.parse().ok()
     }
 
     /// How deep its objects and arrays nest: 0 for `7`, and 2 for `[{}]`.
     pub(crate) fn levels(self) -> usize {
-        let mut bytes = self.0.bytes();
+        let mut rest = self.text.as_bytes();
         let mut open = 0_usize;
         let mut deepest = 0;
-        while let Some(byte) = bytes.next() {
+        while let Some(byte) = rest.first() {
             match byte {
                 b'{' | b'[' => {
                     open += 1;
                     deepest = deepest.max(open);
                 }
                 b'}' | b']' => open = open.saturating_sub(1),
-                b'"' => {
-                    // Skips the string, and the byte after each backslash in it.
-                    while bytes.find(|byte| matches!(byte, b'"' | b'\\')) == Some(b'\\') {
-                        bytes.next();
-                    }
-                }
                 _ => {}
             }
+            rest = &rest[if *byte == b'"' { string_bytes(rest) } else { 1 }..];
         }
         deepest
     }
 
     pub(crate) fn is_false(self) -> bool {
-        self.0 == "false"
+        self.text == "false"
     }
 
     fn read<T: Deserialize<'a>>(self, kind: Kind) -> Option<T> {
-        (self.kind() == kind).then(|| serde_json::from_str(self.0).ok())?
+        (self.kind() == kind).then(|| serde_json::from_str(self.text).ok())?
     }
 }
 
@@ -289,7 +305,7 @@ impl<'de: 'a, 'a> Deserialize<'de> for InOrder<'a> {
             fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<InOrder<'de>, A::Error> {
                 let mut members = Vec::new();
                 while let Some((Key(key), value)) = object.next_entry::<Key<'de>, &'de RawValue>()? {
-                    members.push((key, Node(value.get())));
+                    members.push((key, Node::of(value.get())));
                 }
                 Ok(InOrder(members))
             }

@@ -1,5 +1,7 @@
 //! Names what a file is when it is not JSON, because a parser reports only where it stopped.
 
+use super::json::MAX_LEVELS;
+
 /// The document as text, or what it is instead.
 pub(super) fn text(document: &[u8]) -> Result<&str, String> {
     let kind = match document {
@@ -46,6 +48,8 @@ pub(super) fn explain(text: &str, error: &serde_json::Error) -> String {
     let begins = |starts: &[&str]| starts.iter().any(|start| rest.starts_with(start));
     let cause = if parser.starts_with("invalid escape") {
         "a backslash that begins no escape: write it twice"
+    } else if parser.starts_with("recursion limit") {
+        &format!("more than {MAX_LEVELS} levels of objects and arrays: flatten the document")
     } else if parser.starts_with("trailing characters") && begins(&["{", "["]) {
         "a second JSON value: publish one document"
     } else if let Some((_, cause)) = MISTAKES.iter().find(|(starts, _)| begins(starts)) {

@@ -9,6 +9,7 @@ use super::*;
 
 mod documents;
 mod flagd;
+mod parsing;
 mod portability;
 mod references;
 mod slips;

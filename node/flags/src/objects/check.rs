@@ -1,5 +1,6 @@
 //! Checks a document whose objects were changed, and tells the effect of each change.
 
+use std::borrow::Cow;
 use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
@@ -7,8 +8,10 @@ use meridian_model::Shown;
 
 use super::scan::is_rest;
 use super::stop::{SafeValue, has_record};
+use super::text::rewrite_entries;
 use super::{Change, Connection, Id, Index, ObjectError, REST, Reference, Type};
-use crate::formats::json::{Node, find};
+use crate::formats::change::changed_types_of_indexed;
+use crate::formats::json::{Kind, Node, find};
 use crate::formats::path::Path;
 use crate::formats::{self, Finding, Options, dialect, rule, slips};
 
@@ -58,12 +61,16 @@ pub fn check(
         refuse_dangling(&new.newly_dangling(old).chain(&leftovers).collect::<Vec<_>>())?;
         let scope = Scope::new(old, &new, &written);
         let excerpt = scope.excerpt(&new);
-        let found = validate(excerpt.as_deref().unwrap_or(&edited), &|path| scope.has(path));
+        let found = validate(excerpt.as_ref().map_or(&edited, String::as_bytes), &|path| scope.has(path));
         debug_assert_eq!(format!("{found:?}"), format!("{:?}", validate(&edited, &|path| scope.has(path))));
         warnings = found?;
         warnings.extend(crate::rules::warnings(old, &new, &written, &warnings));
         warnings.extend(lookalikes(old, &new, &written));
         warnings.extend(super::removed_safe_values(old, &new));
+        let mut types = changed_types_of_indexed(old, &new);
+        // A rule of the format says more about the same place.
+        types.retain(|found| warnings.iter().all(|known| known.path != found.path));
+        warnings.extend(types);
     }
     warnings.extend(opens(old, &new, changes));
     Ok((new, warnings))
@@ -187,31 +194,38 @@ impl<'a> Scope<'a> {
         Self { old, ids, lists: new.format().types().iter().filter_map(list).collect() }
     }
 
-    /// The document with `null` for each object and condition that the findings do not depend on, because validating those
+    /// The document without the objects and conditions that the findings do not depend on, because validating those
     /// takes half of a change's time. `None` if the findings may depend on all of them.
-    fn excerpt(&self, new: &Index) -> Option<Vec<u8>> {
+    fn excerpt(&self, new: &Index) -> Option<String> {
         if dialect(new.format()).expands || self.ids.contains(REST) {
             return None;
         }
         let ids = Vec::from_iter(self.ids.iter().copied());
         let named = new.indirectly_from(&ids, |_| true).into_iter().map(|reference| &*reference.to);
         let needed: HashSet<&str> = named.chain(ids).collect();
-        let objects = needed.iter().filter_map(|id| new.get(id));
-        let conditions: HashSet<_> = objects.flat_map(|object| new.conditions_of(object)).collect();
-        let other_objects = new.objects().iter().filter(|object| !needed.contains(&*object.id));
-        let other_conditions = new.conditions.iter().filter(|(key, _)| !conditions.contains(&***key));
-        let spans = other_objects.map(|object| &object.span).chain(other_conditions.map(|(_, it)| &it.span));
-        let mut spans = Vec::from_iter(spans);
-        spans.sort_unstable_by_key(|span| span.start);
-        let mut excerpt = Vec::new();
-        let mut end = 0;
-        for span in spans {
-            excerpt.extend_from_slice(&new.document()[end..span.start]);
-            excerpt.extend_from_slice(b"null");
-            end = span.end;
-        }
-        excerpt.extend_from_slice(&new.document()[end..]);
-        Some(excerpt)
+        let objects = Vec::from_iter(new.objects().iter().filter(|object| needed.contains(&*object.id)));
+        let keys = objects.iter().flat_map(|object| new.conditions_of(object));
+        let conditions = keys.filter_map(|key| Some(&new.conditions.get(&*key)?.span));
+        let spans = objects.iter().map(|object| &object.span).chain(conditions);
+        let kept: BTreeSet<usize> = spans.map(|span| span.start).collect();
+        let is_kept = |value: Node<'_>| kept.contains(&value.span_in(new.document()).start);
+
+        let format = new.format();
+        let root = new.root();
+        let excerpt_of = |key: &str, part| {
+            if is_rest(format, key) || is_kept(part) {
+                return Some(part.text().into());
+            }
+            if format.types() == [Type::Entry] {
+                return None;
+            }
+            // The paths of findings have the positions in a list, so its other items stay as `null`.
+            let placeholder = (part.kind() == Kind::Array).then_some("null");
+            let entry =
+                |_: &str, value| if is_kept(value) { Some(value.text()) } else { placeholder }.map(Cow::from);
+            Some(rewrite_entries(part, &root.entries_of(part, None), entry, &[]).into())
+        };
+        Some(rewrite_entries(root.node, &root.entries(), excerpt_of, &[]))
     }
 
     fn has(&self, path: &Path<'_>) -> bool {

@@ -175,7 +175,7 @@ impl Index {
         Some(&self.objects[self.objects.binary_search_by_key(&id, |object| &object.id).ok()?])
     }
 
-    pub(super) fn root(&self) -> Outlined<'_> {
+    pub(crate) fn root(&self) -> Outlined<'_> {
         let json = if self.format.is_opaque() { self.rest_source.as_bytes() } else { &self.document[..] };
         Outlined { node: Node::checked(json), outline: &self.outline }
     }

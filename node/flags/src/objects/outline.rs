@@ -17,7 +17,7 @@ use crate::formats::json::{Kind, Node};
 
 /// The entries of an object or a list, in their order.
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Outline(Arc<[Entry]>);
+pub(crate) struct Outline(Arc<[Entry]>);
 
 #[derive(Debug, PartialEq)]
 struct Entry {
@@ -29,9 +29,9 @@ struct Entry {
 
 /// A container with its outline.
 #[derive(Clone, Copy)]
-pub(super) struct Outlined<'a> {
-    pub(super) node: Node<'a>,
-    pub(super) outline: &'a Outline,
+pub(crate) struct Outlined<'a> {
+    pub(crate) node: Node<'a>,
+    pub(crate) outline: &'a Outline,
 }
 
 #[derive(Clone, Copy)]
@@ -57,6 +57,12 @@ impl Outline {
 impl<'a> Outlined<'a> {
     pub(super) fn entries(self) -> Vec<(Cow<'a, str>, Node<'a>)> {
         self.outline.0.iter().map(|entry| (Cow::from(&*entry.name), self.value(entry))).collect()
+    }
+
+    /// Equals [`Node::members`] for any object in this document.
+    pub(crate) fn members_of(self, object: Node<'a>) -> Vec<(Cow<'a, str>, Node<'a>)> {
+        let is_outlined_root = std::ptr::eq(object.text(), self.node.text()) && !self.outline.0.is_empty();
+        if is_outlined_root { self.entries() } else { self.entries_of(object, None) }
     }
 
     /// Equals [`entries`] with the key of the format. It parses `container` unless that is an outlined member.

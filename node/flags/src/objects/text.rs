@@ -1,7 +1,7 @@
 //! Edits JSON as text. What an edit does not name keeps its bytes, and no number is rounded.
 
 use std::borrow::Cow;
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashMap, HashSet};
 
 use meridian_model::bounds::max_derived_bytes;
 use meridian_model::document::Format;
@@ -107,7 +107,9 @@ pub(super) fn rewrite_entries<'a>(
     }
     let gap = first_gap(container);
     let mut end = 1 + gap.len();
-    let (mut result, mut is_first) = (text[..end].to_owned(), true);
+    let mut result = String::with_capacity(text.len());
+    result += &text[..end];
+    let mut is_first = true;
     for (key, value) in entries {
         let span = value.span_in(text.as_bytes());
         // The comma and the key.
@@ -230,8 +232,10 @@ impl<'a> Layout<'a> {
         entries: &Members<'_>,
         values: &[(Cow<'_, str>, Option<String>)],
     ) -> String {
-        let by_key: HashMap<&str, _> = values.iter().map(|(key, value)| (&**key, value.as_deref())).collect();
-        let present: HashSet<&str> = entries.iter().map(|(key, _)| &**key).collect();
+        let by_key: BTreeMap<&str, _> =
+            values.iter().map(|(key, value)| (&**key, value.as_deref())).collect();
+        let present: HashSet<&str> =
+            entries.iter().map(|(key, _)| &**key).filter(|key| by_key.contains_key(key)).collect();
         let new = values.iter().filter(|(key, _)| !present.contains(&**key));
         let added: Vec<_> = new.filter_map(|(key, value)| Some((key.to_string(), value.clone()?))).collect();
         let result = rewrite_entries(
@@ -241,7 +245,7 @@ impl<'a> Layout<'a> {
             &added,
         );
         // An empty container has no indentation to copy.
-        if present.is_empty() && !added.is_empty() { self.write(&result) } else { result }
+        if entries.is_empty() && !added.is_empty() { self.write(&result) } else { result }
     }
 
     /// The value `new`, with the bytes of `old` wherever the two are equal.

@@ -60,3 +60,23 @@ fn unleash_strategy_warns_of_ignored_members_and_of_a_country_without_code() {
         assert_eq!(warnings(&Index::empty(Format::Unleash), "feature/f", &new), expected, "{strategy}");
     }
 }
+
+#[test]
+fn new_condition_on_id_warns_that_it_is_not_the_id_of_the_user() {
+    let asking = |attribute, users| {
+        let targeting = json!({"if": [{"in": [{"var": attribute}, users]}, "on", "off"]});
+        flagd(json!({"targeting": targeting}))
+    };
+    let by_key = asking("targetingKey", ["u1"]);
+    let by_id = asking("id", ["u1"]);
+    assert_eq!(warnings(&by_key, "flag/f", &object(&by_id, "flag/f")), ["rules/user-id"]);
+    assert_eq!(warnings(&by_id, "flag/f", &object(&asking("id", ["u2"]), "flag/f")), [""; 0]);
+    assert_eq!(warnings(&by_id, "flag/f", &object(&by_key, "flag/f")), [""; 0]);
+}
+
+#[test]
+fn value_of_another_type_warns() {
+    let old = Index::new(Format::Json, r#"{"limits":{"items":10}}"#.into()).unwrap();
+    assert_eq!(warnings(&old, "entry/limits", &json!({"items": "20"})), ["change/type"]);
+    assert_eq!(warnings(&old, "entry/limits", &json!({"items": 20})), [""; 0]);
+}

@@ -7,6 +7,8 @@ use meridian_model::document::Format;
 use crate::formats::json::{Kind, Node};
 use crate::formats::path::Path;
 use crate::formats::{Finding, dialect, rule};
+use crate::objects::Index;
+use crate::objects::outline::{Outline, Outlined};
 
 /// As for the other rules.
 const MAX_FINDINGS: usize = 10;
@@ -24,29 +26,41 @@ pub fn has_typed_values(format: Format) -> bool {
 
 /// Compares two checked documents. `null` fits every type.
 pub fn changed_types(format: Format, old: &[u8], new: &[u8]) -> Vec<Finding> {
-    let mut search = Search { findings: Vec::new(), way: &[] };
-    if let Some(way) = dialect(format).typed_values {
-        search.way = way;
-        search.compare(Node::checked(old), Node::checked(new), &Path::Root, 0);
-    }
-    search.findings
+    let no_outline = &Outline::default();
+    let [old, new] =
+        [old, new].map(|document| Outlined { node: Node::checked(document), outline: no_outline });
+    Search::run(format, old, new)
 }
 
-struct Search {
-    findings: Vec<Finding>,
+/// Like [`changed_types`], but it parses only the objects that differ.
+pub fn changed_types_of_indexed(old: &Index, new: &Index) -> Vec<Finding> {
+    Search::run(new.format(), old.root(), new.root())
+}
+
+struct Search<'a> {
+    old: Outlined<'a>,
+    new: Outlined<'a>,
     way: &'static [&'static str],
+    findings: Vec<Finding>,
 }
 
-impl Search {
-    fn compare(&mut self, old: Node<'_>, new: Node<'_>, path: &Path<'_>, level: usize) {
+impl<'a> Search<'a> {
+    fn run(format: Format, old: Outlined<'a>, new: Outlined<'a>) -> Vec<Finding> {
+        let Some(way) = dialect(format).typed_values else { return Vec::new() };
+        let mut search = Self { old, new, way, findings: Vec::new() };
+        search.compare(old.node, new.node, &Path::Root, 0);
+        search.findings
+    }
+
+    fn compare(&mut self, old: Node<'a>, new: Node<'a>, path: &Path<'_>, level: usize) {
         if old.text() == new.text() || level > MAX_LEVELS || self.findings.len() == MAX_FINDINGS {
             return;
         }
         let step = self.way.get(level).copied();
         match (old.kind(), new.kind()) {
             (Kind::Object, Kind::Object) => {
-                let old: HashMap<_, _> = old.members().into_iter().collect();
-                for (key, new) in new.members() {
+                let old: HashMap<_, _> = self.old.members_of(old).into_iter().collect();
+                for (key, new) in self.new.members_of(new) {
                     if let Some(old) = old.get(&key).filter(|_| step.is_none_or(|it| it == ANY || it == key))
                     {
                         self.compare(*old, new, &path.key(&key), level + 1);
@@ -77,6 +91,7 @@ impl Search {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used)]
     use super::*;
 
     #[test]
@@ -107,6 +122,8 @@ mod tests {
             let [old, new] = [old, new].map(|value| document.replace('X', value));
             let found = changed_types(format, old.as_bytes(), new.as_bytes());
             assert_eq!(Vec::from_iter(found.iter().map(|it| it.path.as_str())), expected, "{old} to {new}");
+            let [old, new] = [old, new].map(|document| Index::new(format, document.into()).unwrap());
+            assert_eq!(changed_types_of_indexed(&old, &new), found);
         }
     }
 }

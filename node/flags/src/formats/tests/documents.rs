@@ -22,6 +22,7 @@ fn file_of_other_kind_is_named() {
         (br#""C:\Users""#, "backslash"),
         (b"{}\n{}", "a second JSON value"),
         (b"{\"a\": [1", "cut off"),
+        (&[b'['; 128], "column 128 has more than 127 levels"),
         (br#"{"feature_gates": []}"#, "version 1"),
         (FLAGS.as_bytes(), "a flagd flag set"),
     ];

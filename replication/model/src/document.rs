@@ -4,6 +4,7 @@
 
 use std::cell::RefCell;
 
+use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
 pub use meridian_proto::documents::Format;
 use zstd::bulk::Compressor;
@@ -34,6 +35,27 @@ pub struct Document {
     pub stored: Bytes,
 }
 
+/// Plain bytes that SHA-256 has read, so that a digest of them with a suffix takes no second pass.
+pub struct Hashed {
+    pub plain: Bytes,
+    state: Context,
+}
+
+impl Hashed {
+    pub fn new(plain: Bytes) -> Self {
+        let mut state = Context::new(&SHA256);
+        state.update(&plain);
+        Self { plain, state }
+    }
+
+    /// The digest of the bytes, followed by `suffix`.
+    pub fn digest_with(&self, suffix: &[u8]) -> Digest {
+        let mut state = self.state.clone();
+        state.update(suffix);
+        Digest(state.finish().as_ref().try_into().expect("SHA-256 has 32 bytes"))
+    }
+}
+
 /// The stored bytes do not yield the sealed document.
 #[derive(Debug, thiserror::Error)]
 pub enum OpenError {
@@ -51,9 +73,6 @@ pub enum OpenError {
 }
 
 impl Document {
-    /// Compression level: level 3 packs a 430 KB project to a tenth in a few milliseconds.
-    const ZSTD_LEVEL: i32 = 3;
-
     /// Documents up to this size stay uncompressed, because compression would cost more than applying the
     /// publish, and every reader would have to decompress.
     pub const PLAIN_BYTES: usize = 2 << 10;
@@ -79,6 +98,11 @@ impl Document {
 
     /// Returns the plain bytes after verifying their digest. Allocates no more than the largest document has.
     pub fn open(&self) -> Result<Bytes, OpenError> {
+        self.open_hashed().map(|opened| opened.plain)
+    }
+
+    /// Like [`Self::open`], for a caller that needs a further digest of the document.
+    pub fn open_hashed(&self) -> Result<Hashed, OpenError> {
         let digest = self.digest;
         if self.size_bytes > MAX_OPENED_BYTES as u64 {
             return Err(OpenError::TooLarge { digest, size_bytes: self.size_bytes });
@@ -89,8 +113,9 @@ impl Document {
                 .map_err(|source| OpenError::Damaged { digest, source })?
                 .into(),
         };
-        match Digest::of(&plain) {
-            found if found == digest => Ok(plain),
+        let hashed = Hashed::new(plain);
+        match hashed.digest_with(&[]) {
+            found if found == digest => Ok(hashed),
             found => Err(OpenError::WrongDigest { digest, found }),
         }
     }
@@ -99,12 +124,18 @@ impl Document {
 /// Compresses to one zstd frame. Each thread keeps a context, because creating one costs more than
 /// compressing a small document.
 fn pack(plain: &[u8]) -> std::io::Result<Vec<u8>> {
+    // Level 1 is a third faster than 3, and leaves a real project 5 % larger. A large document keeps 3, because it is
+    // refused unless it compresses to the size of a log entry.
+    let level = if plain.len() > MAX_DOCUMENT_BYTES { 3 } else { 1 };
     thread_local! {
-        static PACKER: std::io::Result<RefCell<Compressor<'static>>> =
-            Compressor::new(Document::ZSTD_LEVEL).map(RefCell::new);
+        static PACKER: std::io::Result<RefCell<Compressor<'static>>> = Compressor::new(0).map(RefCell::new);
     }
     PACKER.with(|packer| match packer {
-        Ok(packer) => packer.borrow_mut().compress(plain),
+        Ok(packer) => {
+            let mut packer = packer.borrow_mut();
+            packer.set_compression_level(level)?;
+            packer.compress(plain)
+        }
         Err(error) => Err(error.kind().into()),
     })
 }

@@ -46,7 +46,8 @@ pub fn is_worthwhile(patch_bytes: usize, stored_bytes: usize) -> bool {
 /// Makes the frame that turns `base` into `plain`.
 pub fn make(base: &[u8], plain: &[u8]) -> io::Result<Bytes> {
     let mut compressor = Compressor::default();
-    compressor.set_parameter(CParameter::CompressionLevel(3))?;
+    // The matches that matter are the long ones below, which a higher level does not improve.
+    compressor.set_parameter(CParameter::CompressionLevel(1))?;
     compressor.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
     // Finds content that moved by megabytes.
     compressor.set_parameter(CParameter::EnableLongDistanceMatching(true))?;

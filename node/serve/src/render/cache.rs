@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 
 use bytes::Bytes;
-use meridian_model::document::OpenError;
+use meridian_model::document::{Hashed, OpenError};
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Release};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::Served;
@@ -216,7 +216,7 @@ impl Renderings {
         served: &Served,
         variant: Variant,
         coding: Coding,
-        render: impl FnOnce(&Bytes) -> Result<Bytes, BoxError> + Send + 'static,
+        render: impl FnOnce(&Hashed) -> Result<Bytes, BoxError> + Send + 'static,
     ) -> Result<Bytes, Error> {
         let Release { digest, format, time_ms, .. } = *served.release;
         let key = |coding| Key::Foreign { digest, format, time_ms, variant: variant.clone(), coding };
@@ -227,7 +227,7 @@ impl Renderings {
                 let failed = |source| Error::Format { digest, format, source };
                 let text = match cached {
                     Some(text) => text,
-                    None => render(&document.open()?).map_err(failed)?,
+                    None => render(&document.open_hashed()?).map_err(failed)?,
                 };
                 if text.is_empty() { Ok(text) } else { coding.pack(text) }
             };

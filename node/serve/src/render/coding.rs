@@ -14,7 +14,7 @@ pub(crate) const MAX_UNCOMPRESSED_BYTES: u64 = 1 << 10;
 pub enum Coding {
     Identity,
     Gzip,
-    /// The window is within the 8 MB of RFC 9659, because the default level uses 2 MB.
+    /// The window is within the 8 MB of RFC 9659, because no level in use takes more than 2 MB.
     Zstd,
 }
 

@@ -28,8 +28,8 @@ pub(super) async fn cached(
 ) -> Result<Bytes, cache::Error> {
     let digest = Digest::of(name.as_bytes());
     // Without this step, each name that a client makes up would cost a rendering and a place in the cache.
-    let known =
-        renderings.foreign(served, Variant::FlagSetIds, Coding::Identity, |document| Ok(digests(document)?));
+    let known = renderings
+        .foreign(served, Variant::FlagSetIds, Coding::Identity, |document| Ok(digests(&document.plain)?));
     if !known.await?.as_chunks().0.contains(&digest.0) {
         return coding.pack_quickly(render::empty(at));
     }
@@ -37,7 +37,7 @@ pub(super) async fn cached(
     let at = at.clone();
     let name = name.to_owned();
     let selected = renderings.foreign(served, variant, coding, move |document| {
-        Ok(render::render_part(&select(document, &name)?, document.len(), &at)?)
+        Ok(render::render_part(&select(&document.plain, &name)?, document.plain.len(), &at)?)
     });
     selected.await
 }

@@ -26,7 +26,7 @@ pub async fn cached(
     let scope = at.clone();
     renderings
         .foreign(served, Variant::Environment(at.clone()), coding, move |document| {
-            Ok(render(document, &scope)?)
+            Ok(render(&document.plain, &scope)?)
         })
         .await
 }

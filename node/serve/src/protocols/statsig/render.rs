@@ -20,7 +20,7 @@ use std::marker::PhantomData;
 use bytes::Bytes;
 use meridian_flags::formats::STATSIG_ENVELOPE_BYTES;
 use meridian_flags::objects::STOP_RECORD;
-use meridian_model::Digest;
+use meridian_model::document::Hashed;
 use meridian_replication::reads::catalog::Served;
 use serde::Deserialize;
 use serde::de::{Deserializer, IgnoredAny, MapAccess, Visitor};
@@ -53,79 +53,100 @@ pub async fn cached(renderings: &Renderings, served: &Served, coding: Coding) ->
     let time_ms = served.release.time_ms;
     renderings
         .foreign(served, Variant::ProtocolVersion(2), coding, move |document| {
-            Ok(render(document, time_ms)?.into())
+            Ok(render_hashed(document, time_ms)?.into())
         })
         .await
 }
 
 /// Takes linear time. A document that `formats::check` accepts always renders.
 pub fn render(document: &[u8], time_ms: u64) -> Result<String, Error> {
-    let text = std::str::from_utf8(document)?;
-    let checksum = checksum(document, time_ms);
+    render_hashed(&Hashed::new(Bytes::copy_from_slice(document)), time_ms)
+}
+
+pub(super) fn render_hashed(document: &Hashed, time_ms: u64) -> Result<String, Error> {
+    let text = std::str::from_utf8(&document.plain)?;
+    let mut parts = Vec::new();
+    for (key, value) in members(text)? {
+        let name: String = serde_json::from_str(key)?;
+        let is_map_of_specs = matches!(&*name, "feature_gates" | "dynamic_configs" | "layer_configs");
+        let specs = if is_map_of_specs { members_as(value)? } else { Vec::new() };
+        parts.push(Part { name, key, value, specs });
+    }
+    let holdouts = holdout_conditions(&parts)?;
+
+    // 16 hex digits that change with the content and with the release.
+    let checksum = hex::encode(&document.digest_with(&time_ms.to_be_bytes()).0[..8]);
     let mut out = String::with_capacity(text.len() + STATSIG_ENVELOPE_BYTES);
     write!(out, r#"{{"has_updates":true,"time":{time_ms},"checksum":"{checksum}""#)
         .expect("writing to a string does not fail");
-    let mut holdouts = Holdouts { project: text, conditions: None };
-    for (key, value) in members(text)? {
-        let name: String = serde_json::from_str(key)?;
-        if matches!(&*name, "has_updates" | "time" | "checksum" | "hashed_sdk_key_used") {
+    for part in &parts {
+        if matches!(&*part.name, "has_updates" | "time" | "checksum" | "hashed_sdk_key_used") {
             continue;
         }
-        out.extend([",", key, ":"]);
-        match &*name {
-            "feature_gates" | "dynamic_configs" | "layer_configs" => {
-                push_specs(&mut out, value, &mut holdouts)?
-            }
-            "overrides" if text.contains(STOP_RECORD) => push_overrides(&mut out, value, text)?,
-            _ => out.push_str(value),
+        out.extend([",", part.key, ":"]);
+        if part.name == "overrides" && text.contains(STOP_RECORD) {
+            push_overrides(&mut out, part.value, &parts)?;
+        } else {
+            push_part(&mut out, part, &holdouts)?;
         }
     }
     out.push('}');
     Ok(out)
 }
 
-/// 16 hex digits that change with the content and with the release.
-fn checksum(document: &[u8], time_ms: u64) -> String {
-    hex::encode(&Digest::of_parts(&[document, &time_ms.to_be_bytes()]).0[..8])
+/// A top-level member of the project.
+struct Part<'a> {
+    name: String,
+    /// The name as it is written.
+    key: &'a str,
+    value: &'a str,
+    /// Empty unless it is a map of gates, configs or layers. The keys keep their quotes.
+    specs: Vec<(&'a str, Spec<'a>)>,
 }
 
-/// Copies a map of specs, in which the disabled ones keep only their holdouts.
-fn push_specs(out: &mut String, specs: &str, holdouts: &mut Holdouts<'_>) -> Result<(), serde_json::Error> {
-    #[derive(Deserialize)]
-    struct Spec<'a> {
-        enabled: bool,
-        #[serde(borrow)]
-        rules: &'a RawValue,
-        #[serde(rename = "meridianStop")]
-        stop_record: Option<IgnoredAny>,
-    }
+#[derive(Deserialize)]
+struct Spec<'a> {
+    enabled: bool,
+    #[serde(borrow)]
+    rules: &'a RawValue,
+    #[serde(borrow)]
+    entity: Option<&'a RawValue>,
+    #[serde(rename = "meridianStop")]
+    stop_record: Option<IgnoredAny>,
+}
 
+/// Copies a part, in which the disabled specs keep only the rules that have one of the conditions `holdouts`.
+fn push_part(
+    out: &mut String,
+    part: &Part<'_>,
+    holdouts: &BTreeSet<String>,
+) -> Result<(), serde_json::Error> {
+    let asks_holdout = |rule: &&str| {
+        let ids = Object::parse(rule).ok().and_then(|rule| rule.get::<Vec<String>>("conditions"));
+        ids.iter().flatten().any(|id| holdouts.contains(id))
+    };
     let mut copied = 0;
-    for (_, spec) in members_as::<Spec<'_>>(specs)? {
+    for (_, spec) in &part.specs {
         let rules = spec.rules.get();
-        if !spec.enabled && rules.starts_with('[') {
-            // A raw value borrows from the input, so its address gives its offset.
-            let start = rules.as_ptr().addr() - specs.as_ptr().addr();
-            let kept = if spec.stop_record.is_some() { Vec::new() } else { holdouts.filter(rules)? };
-            out.extend([&specs[copied..start], "[", &kept.join(","), "]"]);
-            copied = start + rules.len();
+        if spec.enabled || !rules.starts_with('[') {
+            continue;
         }
+        let candidates: Vec<&RawValue> =
+            if spec.stop_record.is_some() { Vec::new() } else { serde_json::from_str(rules)? };
+        let kept = Vec::from_iter(candidates.into_iter().map(RawValue::get).filter(asks_holdout));
+        // A raw value borrows from the input, so its address gives its offset.
+        let start = rules.as_ptr().addr() - part.value.as_ptr().addr();
+        out.extend([&part.value[copied..start], "[", &kept.join(","), "]"]);
+        copied = start + rules.len();
     }
-    out.push_str(&specs[copied..]);
+    out.push_str(&part.value[copied..]);
     Ok(())
 }
 
 /// Copies the overrides without those of stopped specs, because SDKs apply an override before they look at the switch.
-fn push_overrides(out: &mut String, overrides: &str, project: &str) -> Result<(), serde_json::Error> {
-    let project = Object::parse(project)?;
-    let is_stopped =
-        |spec: Object<'_>| spec.json(STOP_RECORD).is_some() && spec.get("enabled") == Some(false);
-    let mut stopped = BTreeSet::new();
-    for map in ["feature_gates", "dynamic_configs", "layer_configs"] {
-        let specs = project.object(map)?;
-        let specs = specs.members().filter(|(_, json)| Object::parse(json).is_ok_and(is_stopped));
-        stopped.extend(specs.map(|(name, _)| name.to_owned()));
-    }
+fn push_overrides(out: &mut String, overrides: &str, parts: &[Part<'_>]) -> Result<(), serde_json::Error> {
+    let specs = parts.iter().flat_map(|part| &part.specs);
+    let stopped = names(specs.filter(|(_, spec)| spec.stop_record.is_some() && !spec.enabled))?;
     let Ok(mut kept) = members(overrides) else {
         out.push_str(overrides);
         return Ok(());
@@ -136,42 +157,35 @@ fn push_overrides(out: &mut String, overrides: &str, project: &str) -> Result<()
     Ok(())
 }
 
-/// Recognizes the rules that ask whether a user is in a holdout.
-struct Holdouts<'a> {
-    project: &'a str,
-    /// The ids of such conditions. Found on demand, because few disabled specs have rules.
-    conditions: Option<BTreeSet<String>>,
-}
-
-impl Holdouts<'_> {
-    fn filter<'r>(&mut self, rules: &'r str) -> Result<Vec<&'r str>, serde_json::Error> {
-        let mut kept = Vec::new();
-        for rule in serde_json::from_str::<Vec<&RawValue>>(rules)? {
-            let holdouts = match &mut self.conditions {
-                Some(known) => known,
-                unknown => unknown.insert(holdout_conditions(self.project)?),
-            };
-            let ids = Object::parse(rule.get()).ok().and_then(|rule| rule.get::<Vec<String>>("conditions"));
-            if ids.iter().flatten().any(|id| holdouts.contains(id)) {
-                kept.push(rule.get());
-            }
-        }
-        Ok(kept)
-    }
-}
-
-fn holdout_conditions(project: &str) -> Result<BTreeSet<String>, serde_json::Error> {
-    let project = Object::parse(project)?;
-    let select = |map, selects: &dyn Fn(Object<'_>) -> bool| -> Result<BTreeSet<String>, serde_json::Error> {
-        let map = project.object(map)?;
-        let selected = map.members().filter(|(_, json)| Object::parse(json).is_ok_and(selects));
-        Ok(selected.map(|(name, _)| name.to_owned()).collect())
+/// The ids of the conditions that ask whether a user is in a holdout.
+fn holdout_conditions(parts: &[Part<'_>]) -> Result<BTreeSet<String>, serde_json::Error> {
+    let part = |name| parts.iter().find(|part| part.name == name);
+    let is_holdout =
+        |entity: &RawValue| serde_json::from_str::<String>(entity.get()).is_ok_and(|it| it == "holdout");
+    let gates = part("feature_gates").into_iter().flat_map(|gates| &gates.specs);
+    let holdouts = names(gates.filter(|(_, gate)| gate.entity.is_some_and(is_holdout)))?;
+    let Some(conditions) = part("condition_map").filter(|_| !holdouts.is_empty()) else {
+        return Ok(BTreeSet::new());
     };
-    let holdouts = select("feature_gates", &|gate| gate.has("entity", "holdout"))?;
-    select("condition_map", &|condition| {
+    let asks_holdout = |condition: Object<'_>| {
         condition.has("type", "pass_gate")
             && condition.get::<String>("targetValue").is_some_and(|gate| holdouts.contains(&gate))
-    })
+    };
+    let conditions = members(conditions.value)?;
+    // The search spares most conditions their parsing. Only an escape can hide the type from it.
+    let may_ask_gate = |json: &str| json.contains("pass_gate") || json.contains("\\u");
+    names(
+        conditions
+            .iter()
+            .filter(|(_, json)| may_ask_gate(json) && Object::parse(json).is_ok_and(asks_holdout)),
+    )
+}
+
+/// The keys of these members, without quotes and escapes.
+fn names<'a, T: 'a>(
+    members: impl Iterator<Item = &'a (&'a str, T)>,
+) -> Result<BTreeSet<String>, serde_json::Error> {
+    members.map(|(key, _)| serde_json::from_str(key)).collect()
 }
 
 /// The members of an object in order, as written. Keys keep their quotes.

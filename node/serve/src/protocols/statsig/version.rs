@@ -40,7 +40,7 @@ impl SpecVersion {
         }
         let time_ms = served.release.time_ms;
         let converted = renderings.foreign(served, Variant::ProtocolVersion(1), coding, move |document| {
-            match v1::convert(&render::render(document, time_ms)?) {
+            match v1::convert(&render::render_hashed(document, time_ms)?) {
                 Ok(project) => Ok(project.into()),
                 // Cached, because every poll would repeat the work.
                 Err(ConversionError::TooLarge) => Ok(Bytes::new()),

@@ -8,6 +8,7 @@ use axum::http::{StatusCode, Uri};
 use bytes::Bytes;
 use meridian_model::Digest;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
+use meridian_model::document::Hashed;
 use meridian_replication::reads::catalog::Served;
 use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
@@ -110,8 +111,9 @@ impl Shape {
         }
         let variant = Variant::Request(Digest::of(json!(self).to_string().as_bytes()));
         let shape = self.clone();
-        let text =
-            renderings.foreign(served, variant, coding, move |document| Ok(shape.render(document)?)).await?;
+        let text = renderings
+            .foreign(served, variant, coding, move |document| Ok(shape.render(&document.plain)?))
+            .await?;
         if text.is_empty() && self.is_one_feature() {
             return Err(no_such_feature());
         }
@@ -138,9 +140,9 @@ impl Shape {
         ));
         let shape = self.clone();
         let Base { held, others } = base.clone();
-        let render = move |document: &Bytes| {
+        let render = move |document: &Hashed| {
             let others = others.iter().filter_map(|other| other.document.open().ok());
-            Ok(shape.render_changes(&held.document.open()?, others, document, id)?)
+            Ok(shape.render_changes(&held.document.open()?, others, &document.plain, id)?)
         };
         Ok(renderings.foreign(served, variant, coding, render).await?)
     }

@@ -12,6 +12,7 @@ use axum::http::HeaderMap;
 use axum::response::Response;
 use bytes::Bytes;
 use futures::stream;
+use meridian_model::document::Hashed;
 use meridian_model::{Digest, Format, KeyHash};
 use meridian_ratelimit::request::Purpose;
 use meridian_replication::reads::catalog::Served;
@@ -138,7 +139,7 @@ enum Announced {
 
 /// Searches each release once. In doubt it says yes, because that costs only evaluations.
 async fn reads_clock(served: &Served, access: &Access) -> bool {
-    let search = |document: &Bytes| Ok(Bytes::from(vec![u8::from(names_clock(document))]));
+    let search = |document: &Hashed| Ok(Bytes::from(vec![u8::from(names_clock(&document.plain))]));
     let found = access.renderings.foreign(served, Variant::ReadsClock, Coding::Identity, search).await;
     !found.is_ok_and(|found| found[..] == [0])
 }

@@ -7,6 +7,10 @@ use super::*;
 
 const SAMPLE: &str = include_str!("../../../../../src/commands/dev/sample.statsig.json");
 
+fn checksum(document: &[u8], time_ms: u64) -> String {
+    hex::encode(&meridian_model::Digest::of_parts(&[document, &time_ms.to_be_bytes()]).0[..8])
+}
+
 /// Rendering `published` at `time_ms` gives `expected`, in which `CHECKSUM` stands for the checksum.
 fn check(published: &str, time_ms: u64, expected: &str) {
     let checksum = checksum(published.as_bytes(), time_ms);
@@ -91,6 +95,10 @@ fn render_matches_golden_text() {
 
 #[test]
 fn checksum_changes_with_content_and_time() {
+    let checksum = |document: &[u8], time_ms| {
+        let rendered: serde_json::Value = serde_json::from_str(&render(document, time_ms).unwrap()).unwrap();
+        rendered["checksum"].as_str().unwrap().to_owned()
+    };
     let sums = [checksum(b"{}", 1), checksum(b"{ }", 1), checksum(b"{}", 2)];
     assert_eq!(sums.iter().map(String::len).collect::<Vec<_>>(), [16, 16, 16]);
     assert!(sums[0] != sums[1] && sums[0] != sums[2] && sums[1] != sums[2], "{sums:?}");

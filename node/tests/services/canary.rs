@@ -1,13 +1,19 @@
 //! What canary keys read in a canary stage, in each protocol.
 
+use meridian_model::Digest;
 use meridian_proto::admin::change_rollout_request::Action;
+use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin::rollout_policy::Stage;
-use meridian_proto::admin::{ChangeRolloutRequest, Role, RolloutPolicy, SetRolloutPolicyRequest};
+use meridian_proto::admin::{
+    ChangeObjectsRequest, ChangeRolloutRequest, ObjectChange, Role, RolloutPolicy, SetRolloutPolicyRequest,
+};
 use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
 use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind};
-use meridian_proto::config::Format;
+use meridian_proto::config::{Format, WatchConfigRequest, WatchConfigResponse};
 use meridian_proto::flagd::SyncFlagsRequest;
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
+use meridian_proto::formats::CLIENT_REGION_METADATA;
+use tonic::{Code, Streaming};
 
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, Daemon, get, until};
@@ -139,5 +145,71 @@ async fn flagd_stream_of_a_canary_key_gets_the_head_and_its_abort() {
     change(&node, Action::Abort).await;
     assert!(has("salt-0").await);
     drop(stream);
+    node.stop().await;
+}
+
+/// The streams share one thread here, so each of them meets the message that was encoded for the one before it.
+#[tokio::test]
+async fn each_stream_of_one_fan_out_gets_its_own_document() {
+    let node = Node::start().await;
+    node.publish(Format::Statsig, &project(0, 0)).await;
+    add_canaries(&node).await;
+    set_stages(&node, &["@canary", node.handle.catalog().region().as_str(), "later"]).await;
+    let readers = [(KEY, None), (WHOLE, None), (BOUND, None), (KEY, Some("later"))];
+    let mut streams = Vec::new();
+    for (key, home) in readers.repeat(5) {
+        let message = WatchConfigRequest { project: shop(), environment: live(), ..Default::default() };
+        let mut request = bearing(message, key);
+        if let Some(home) = home {
+            request.metadata_mut().insert(CLIENT_REGION_METADATA, home.parse().unwrap());
+        }
+        streams.push((key, home, past_first(node.config().watch_config(request).await).await));
+    }
+    node.publish(Format::Statsig, &project(1, 0)).await;
+    for (_, _, stream) in streams.iter_mut().filter(|(key, ..)| *key != KEY) {
+        assert_eq!(next(stream).await.unwrap().release.unwrap().version, 2);
+    }
+
+    // A switch makes one version for those that have the rollout and one for the others, and wakes all streams at once.
+    let switch = async |is_on| {
+        let changes = vec![ObjectChange { id: "ours".to_owned(), change: Some(Change::Enabled(is_on)) }];
+        let request = ChangeObjectsRequest {
+            project: shop(),
+            environment: live(),
+            changes,
+            now_reason: "why".to_owned(),
+            ..Default::default()
+        };
+        node.admin().change_objects(operator(request)).await.unwrap();
+    };
+    let expect = async |stream: &mut Streaming<WatchConfigResponse>, key, version: u64| {
+        let message = next(stream).await.unwrap();
+        let (release, text) = (message.release.unwrap(), String::from_utf8_lossy(&message.document));
+        assert_eq!(
+            (release.version, release.digest),
+            (version, Digest::of(&message.document).to_hex()),
+            "{key}"
+        );
+        assert_eq!(text.contains("salt-1"), version.is_multiple_of(2), "{key}");
+        assert_eq!(text.contains("theirs\":"), key != BOUND, "{key}");
+    };
+    switch(false).await;
+    for (key, _, stream) in &mut streams {
+        expect(stream, *key, if *key == KEY { 3 } else { 4 }).await;
+    }
+    change(&node, Action::Advance).await;
+    for (key, _, stream) in streams.iter_mut().filter(|(key, home, _)| *key == KEY && home.is_none()) {
+        expect(stream, *key, 4).await;
+    }
+
+    node.revoke(WHOLE).await;
+    switch(true).await;
+    for (key, home, stream) in &mut streams {
+        match *key {
+            WHOLE => assert_eq!(next(stream).await.unwrap_err().code(), Code::PermissionDenied),
+            key => expect(stream, key, if home.is_some() { 5 } else { 6 }).await,
+        }
+    }
+    drop(streams);
     node.stop().await;
 }

@@ -8,6 +8,8 @@
 //!
 //! A document holds its share of the byte budget until the listener polls for the next frame.
 
+use std::any::Any;
+use std::cell::RefCell;
 use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
@@ -34,7 +36,7 @@ use crate::when_woken::WhenWoken;
 
 /// The part of a message that all its receivers share: pre-encoded fields, and a last field of type `bytes`
 /// or `string`. The message itself leaves both unset.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq)]
 pub(crate) struct SharedFields {
     encoded: Bytes,
     field: u32,
@@ -149,6 +151,35 @@ impl GrpcFrame {
             buffer.extend_from_slice(&bytes);
         }
         Self { message: buffer.into(), tail: if is_copied { Bytes::new() } else { bytes }, checksum, permit }
+    }
+
+    /// Like [`Self::new`], for a stream. The streams that one change wakes mostly send equal messages, so each thread keeps
+    /// the last small one that it has encoded. It compares the whole content, because some clients get other documents.
+    pub(super) fn shared<M: Message + PartialEq + 'static>(
+        message: M,
+        tail: SharedFields,
+        permit: BytePermit,
+    ) -> Self {
+        struct Encoded {
+            message: Box<dyn Any>,
+            tail: SharedFields,
+            bytes: Bytes,
+            checksum: Option<Checksum>,
+        }
+        thread_local!(static LAST: RefCell<Option<Encoded>> = const { RefCell::new(None) });
+
+        // A large document is not copied anyway, and must not stay in memory outside of the byte budget.
+        if tail.bytes.len() > MAX_COPIED_BYTES {
+            return Self::new(&message, tail, permit);
+        }
+        LAST.with_borrow_mut(|last| {
+            last.take_if(|last| last.message.downcast_ref() != Some(&message) || last.tail != tail);
+            let last = last.get_or_insert_with(|| {
+                let frame = Self::new(&message, tail.clone(), BytePermit::default());
+                Encoded { message: Box::new(message), tail, bytes: frame.message, checksum: frame.checksum }
+            });
+            Self { message: last.bytes.clone(), tail: Bytes::new(), checksum: last.checksum, permit }
+        })
     }
 
     fn next_piece(&mut self) -> Option<Bytes> {

@@ -14,7 +14,7 @@ use crate::reads::watch::{self, Feed, Update, Watch};
 use crate::uptake::ClientId;
 
 /// Streams a feed. The stream ends only with an error, never with OK.
-pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Message: Message>>(
+pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Message: Message + PartialEq>>(
     caller: &Caller<'_>,
     reader: Reader,
     consistency: &Consistency,
@@ -33,7 +33,7 @@ pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Mess
     // Boxed, because each message moves it.
     let messages = futures::stream::try_unfold(Box::new(watch), |mut watch| async {
         let Update { message, document: tail, permit } = watch.next().await?;
-        Ok(Some((GrpcFrame::new(&message, tail, permit), watch)))
+        Ok(Some((GrpcFrame::shared(message, tail, permit), watch)))
     });
     let mut response = Response::new(messages.boxed());
     *response.headers_mut() = headers;

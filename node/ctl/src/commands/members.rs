@@ -56,7 +56,7 @@ pub enum MemberCommand {
     ///
     /// A removed node stops when it learns of its removal. Its id cannot be reused: to bring the machine
     /// back, follow `meridian help replace-a-lost-node`. A voter that does not answer may leave an even number of
-    /// voters behind. With --force it also retires an id that has a certificate, but never joined.
+    /// voters behind. The node's clients leave the count, even if they have not moved to another node. With --force it also retires an id that has a certificate, but never joined.
     #[command(after_help = examples!("meridian member remove 6", "meridian member remove 4 5 --dry-run"))]
     Remove(NodeArgs),
 

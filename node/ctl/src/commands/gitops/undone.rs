@@ -153,7 +153,11 @@ impl Ledger {
             let name = if name.is_empty() { "the cluster" } else { &name };
             let is_unknown = errors.iter().any(|it| it.error.code == Kind::OutcomeUnknown);
             let doubt = if is_unknown { " (the first may have been made)" } else { "" };
-            lines.push(clean(&format!("  {name}: {}{doubt}", item.changes.join(", "))).into_owned());
+            let changes =
+                item.changes.iter().map(|change| change.replace("rollout/", "the arrival of version "));
+            lines.push(
+                clean(&format!("  {name}: {}{doubt}", Vec::from_iter(changes).join(", "))).into_owned(),
+            );
         }
         lines.join("\n")
     }

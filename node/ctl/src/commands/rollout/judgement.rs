@@ -141,7 +141,8 @@ impl Watch {
 
         let clients = count.sentence_with_share(&format!("version {}", self.version));
         let clients = clean(clients.as_deref().unwrap_or("no client is connected")).into_owned();
-        let drain = drain_hint(&additions.unreachable_regions).filter(|_| !progress.in_all_regions);
+        let drain =
+            drain_hint(&additions.unreachable_regions, self.goal).filter(|_| !progress.in_all_regions);
         let position = match &rollout {
             Some(rollout) if rollout.state == state => position_with_hold(rollout),
             _ => format!("{}: {}", state_name(state), progress.reason),
@@ -233,10 +234,15 @@ impl Watch {
     }
 }
 
-fn drain_hint(unreachable_regions: &[String]) -> Option<String> {
+fn drain_hint(unreachable_regions: &[String], goal: Goal) -> Option<String> {
     let region = unreachable_regions.first()?;
+    let caveat = if goal.is_for_all_clients() {
+        ", although its clients hold this wait for the first 15 minutes"
+    } else {
+        ""
+    };
     Some(format!(
-        "region {region} is unreachable, and if it stays down, `meridian drain --region {}` lets waits finish without it",
+        "region {region} is unreachable, and if it stays down, `meridian drain --region {}` lets waits finish without it{caveat}",
         shell_word(region)
     ))
 }

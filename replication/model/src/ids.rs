@@ -1,6 +1,7 @@
 //! Names, versions and digests. They are validated once, on construction.
 
 use std::borrow::Borrow;
+use std::cmp::Ordering;
 use std::fmt;
 use std::str::FromStr;
 use std::sync::Arc;
@@ -108,8 +109,24 @@ impl fmt::Display for EnvironmentRef {
 pub type Version = u64;
 
 /// SHA-256 of a document's plain bytes.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash)]
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub struct Digest(pub [u8; 32]);
+
+impl Ord for Digest {
+    /// The order of the bytes. Large maps have digests as keys, and their first bytes nearly always spare the call of `memcmp`.
+    #[inline]
+    fn cmp(&self, other: &Self) -> Ordering {
+        let start = |Self([a, b, c, d, ..]): &Self| u32::from_be_bytes([*a, *b, *c, *d]);
+        start(self).cmp(&start(other)).then_with(|| self.0.cmp(&other.0))
+    }
+}
+
+impl PartialOrd for Digest {
+    #[inline]
+    fn partial_cmp(&self, other: &Self) -> Option<Ordering> {
+        Some(self.cmp(other))
+    }
+}
 
 impl Digest {
     pub fn of(bytes: &[u8]) -> Self {

@@ -1,10 +1,11 @@
 //! Patches between documents (ADR 0018). A patch is one zstd frame with its base as prefix, as `zstd --patch-from` makes it.
 
+use std::cell::RefCell;
 use std::io;
 
 use bytes::Bytes;
 use zstd::bulk::Compressor;
-use zstd::zstd_safe::{CParameter, DCtx, get_error_name, get_frame_content_size};
+use zstd::zstd_safe::{CCtx, CParameter, DCtx, compress_bound, get_error_name, get_frame_content_size};
 
 use crate::document::{Document, Format, MAX_OPENED_BYTES, OpenError};
 use crate::ids::Digest;
@@ -14,6 +15,16 @@ const MIN_SAVING_RATIO: usize = 2;
 
 /// Fits two of the largest documents, and zstd lowers it for smaller ones. Decompressors accept up to 27 by default.
 const WINDOW_LOG: u32 = 26;
+
+/// The matches that matter are long ones, which a higher level does not improve.
+const LEVEL: i32 = 1;
+
+// A snapshot patches thousands of small documents, and a new context costs more than one of those. zstd reads a base as raw
+// content, because UTF-8 cannot begin with the magic number of a dictionary.
+thread_local! {
+    static SMALL_PACKER: RefCell<CCtx<'static>> = RefCell::new(CCtx::create());
+    static UNPACKER: RefCell<DCtx<'static>> = RefCell::new(DCtx::create());
+}
 
 /// A document for an edge or an agent that has its base.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -45,9 +56,15 @@ pub fn is_worthwhile(patch_bytes: usize, stored_bytes: usize) -> bool {
 
 /// Makes the frame that turns `base` into `plain`.
 pub fn make(base: &[u8], plain: &[u8]) -> io::Result<Bytes> {
+    if base.len().max(plain.len()) <= Document::PLAIN_BYTES {
+        let mut frame = Vec::with_capacity(compress_bound(plain.len()));
+        SMALL_PACKER
+            .with_borrow_mut(|it| it.compress_using_dict(&mut frame, plain, base, LEVEL))
+            .map_err(failure)?;
+        return Ok(Bytes::copy_from_slice(&frame));
+    }
     let mut compressor = Compressor::default();
-    // The matches that matter are the long ones below, which a higher level does not improve.
-    compressor.set_parameter(CParameter::CompressionLevel(1))?;
+    compressor.set_parameter(CParameter::CompressionLevel(LEVEL))?;
     compressor.set_parameter(CParameter::WindowLog(WINDOW_LOG))?;
     // Finds content that moved by megabytes.
     compressor.set_parameter(CParameter::EnableLongDistanceMatching(true))?;
@@ -62,9 +79,7 @@ pub fn apply(base: &[u8], frame: &[u8]) -> io::Result<Bytes> {
     let size = get_frame_content_size(frame).ok().flatten().filter(|size| *size <= MAX_OPENED_BYTES as u64);
     let size = size.ok_or_else(|| io::Error::other("the patch does not name the size of a document"))?;
     let mut plain = Vec::with_capacity(size as usize);
-    let mut context = DCtx::create();
-    context.ref_prefix(base).map_err(failure)?;
-    context.decompress(&mut plain, frame).map_err(failure)?;
+    UNPACKER.with_borrow_mut(|it| it.decompress_using_dict(&mut plain, frame, base)).map_err(failure)?;
     Ok(plain.into())
 }
 
@@ -90,6 +105,21 @@ mod tests {
         patch.rebuild(&new).unwrap_err();
         let misfiled = Patch { digest: old.digest, ..patch };
         assert!(matches!(misfiled.rebuild(&old), Err(OpenError::WrongDigest { .. })));
+    }
+
+    /// Earlier releases apply a patch with its base as a prefix.
+    #[test]
+    fn small_patch_is_an_ordinary_frame_with_a_prefix() {
+        let base = Digest::of(b"").to_hex().repeat(2) + &Digest::of(b"a").to_hex();
+        for plain in [base.replace('a', "A"), base.clone() + "!", String::new()] {
+            let frame = make(base.as_bytes(), plain.as_bytes()).unwrap();
+            let mut earlier = DCtx::create();
+            earlier.ref_prefix(base.as_bytes()).unwrap();
+            let mut rebuilt = Vec::with_capacity(plain.len());
+            earlier.decompress(&mut rebuilt, &frame).unwrap();
+            assert_eq!(rebuilt, plain.as_bytes());
+            assert_eq!(apply(base.as_bytes(), &frame).unwrap(), plain);
+        }
     }
 
     #[test]

@@ -181,8 +181,7 @@ impl<'a> Documents<'a> {
                 let similar = self.last_index(document.format);
                 run(turn, move || {
                     let plain = match sent {
-                        // A copy, because the index would otherwise keep the whole buffer of the request.
-                        Some(sent) => Bytes::copy_from_slice(&sent),
+                        Some(sent) => sent,
                         None => document.open().map_err(|error| objects::Error::Render(error.into()))?,
                     };
                     let index = objects.index_plain(document.format, plain, similar.as_deref());

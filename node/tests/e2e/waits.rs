@@ -146,6 +146,7 @@ fn equal_situations_give_equal_exit_codes() {
     }
 
     let cells = for_each_command(|command| Cell::new(&cluster, FROZEN, command));
+    let staged = Cell::new(&cluster, Situation { name: "aborted", ..FROZEN }, 0);
     let frozen = REGIONS.into_iter().find(|region| cluster.grpc[*region] != *leader).unwrap();
     signal(cluster.pids[frozen], Signal::STOP);
     let hints = for_each_command(|command| {
@@ -161,6 +162,13 @@ fn equal_situations_give_equal_exit_codes() {
         assert_eq!(cell.run_at(leader, &format!("{again} --wait-for 1s")).code, FROZEN.code, "{again}");
         again.to_owned()
     });
+    for line in ["rollout use ENV slow", "publish ENV DIR/live.flagd.json --format flagd"] {
+        staged.run_at(leader, line).ok();
+    }
+    let aborted = staged.run_at(leader, "rollout abort ENV --reason bad");
+    let warning = format!("region {frozen} is unreachable, so its clients may keep version 3");
+    assert!(aborted.code == 0 && aborted.stderr.contains(&warning), "{aborted:#?}");
+
     cells[0].run_at(leader, &format!("drain --region {frozen}")).ok();
     for_each_command(|command| cells[command].run_at(leader, &hints[command]).ok());
     signal(cluster.pids[frozen], Signal::CONT);

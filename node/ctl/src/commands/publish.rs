@@ -86,7 +86,8 @@ pub struct Rollback {
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
     /// The version to restore [default: the newest that differs from the current document and was not rolled back.
-    /// Stopped flags stay stopped, so a version that only stopped a flag is skipped]
+    /// While a flag is stopped, it stays so, and the version that stopped it is skipped. After a resume, the default
+    /// undoes that resume]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub to: Option<u64>,
     /// Require this to be the newest version. Pins up to this version do not block the rollback

@@ -42,7 +42,8 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
         let removal = match has_majority {
             // A recovered node that is still cut off looks like any other silent node.
             true => format!(
-                ". If someone has run `meridian recover` on it, keep it, and follow `meridian help \
+                ". While its whole region is down, `meridian drain --region REGION` lets rollouts continue without \
+                 it. If someone has run `meridian recover` on it, keep it, and follow `meridian help \
                  MeridianTwoHistories`. If it is gone permanently, begin with `meridian member remove {id}`, and \
                  follow `meridian help replace-a-lost-node`"
             ),

@@ -6,6 +6,7 @@ use std::mem;
 
 use meridian_client::proto::admin_v2::{Origin, WriteResponse};
 use meridian_client::proto::bounds::MAX_TEXT_BYTES;
+use meridian_client::proto::documents::REST;
 use serde_json::json;
 
 use super::agreement::Subject;
@@ -137,8 +138,8 @@ impl Work {
             }
             for pin in on.send(client, &self.at).await? {
                 let (project, environment) = self.at.parts();
-                let text =
-                    format!("{name}: the pin of {} has ended, because the file has its change", pin.id);
+                let pinned = if pin.id == REST { "the document" } else { &pin.id };
+                let text = format!("{name}: the pin of {pinned} has ended, because the file has its change");
                 let ended = json!({ "project": project, "environment": environment, "ended_pin": pin });
                 applier.made(&line(ended, |_, _| text.clone()));
             }

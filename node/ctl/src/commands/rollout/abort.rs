@@ -10,8 +10,10 @@ use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Abort, Options};
 use serde::Serialize;
+use tokio::time::timeout;
 
 use super::Step;
+use super::judgement::poll;
 use crate::commands::{queue, write};
 use crate::findings;
 use crate::output::{Exit, Output};
@@ -46,12 +48,22 @@ pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(
             (format!("aborted the rollout of {at}"), DescribedRollout::new(known, None).into())
         }
     };
+    let aborted_version = rollout.version;
     output.show(&Aborted {
         headline,
         rollout,
         warnings: response.warnings.into_iter().map(FindingView::from).collect(),
         pins: response.pins.into_iter().map(MetPin::from).collect(),
     })?;
+    if aborted_version > 0
+        && let Ok(Ok(seen)) = timeout(2 * client.attempt_timeout(), poll(client, at, aborted_version)).await
+    {
+        for region in seen.unreachable_regions() {
+            output.warn(&format!(
+                "region {region} is unreachable, so its clients may keep version {aborted_version}"
+            ));
+        }
+    }
     queue::note_if_paused(client, at, output).await;
     Ok(())
 }

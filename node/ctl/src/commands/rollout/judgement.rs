@@ -44,6 +44,10 @@ impl Seen {
         ClientCount::new(&self.progress, self.additions.as_ref())
     }
 
+    pub(super) fn unreachable_regions(&self) -> &[String] {
+        self.additions.as_ref().map_or(&[], |it| &it.unreachable_regions)
+    }
+
     fn reaches(&self, goal: Goal) -> bool {
         let has_uncounted = self.additions.as_ref().is_some_and(|it| it.has_overflowed || it.has_silent_node);
         goal.is_reached(&self.progress) && !(has_uncounted && goal.is_for_all_clients())

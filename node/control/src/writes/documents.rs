@@ -124,9 +124,10 @@ impl<'a> Documents<'a> {
 
     /// Reads the document of a release to see how much it holds.
     pub(super) async fn content(&self, release: &Release) -> Result<Content, WriteError> {
+        let turn = self.turn().await?;
         let format = release.format;
         let plain = self.plain_of(release).await?;
-        self.run(move || Ok(Content::of(format, &plain))).await
+        run(turn, move || Ok(Content::of(format, &plain))).await
     }
 
     pub(super) async fn plain(&self, document: &Document) -> Result<Bytes, WriteError> {

@@ -1,5 +1,5 @@
-//! Rules for all JSON documents, and lazy access to their values. No tree is built, so memory stays near the
-//! size of the document.
+//! Rules for all JSON documents, and lazy access to their values. A check builds a table of the objects and arrays
+//! instead of a tree, so memory stays near the size of the document.
 
 mod table;
 

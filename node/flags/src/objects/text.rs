@@ -107,8 +107,8 @@ pub(super) fn rewrite_entries<'a>(
     }
     let gap = first_gap(container);
     let mut end = 1 + gap.len();
-    let mut result = String::with_capacity(text.len());
-    result += &text[..end];
+    // Joined at the end, so that the result is neither copied as it grows, nor kept with spare capacity.
+    let mut pieces = vec![Cow::from(&text[..end])];
     let mut is_first = true;
     for (key, value) in entries {
         let span = value.span_in(text.as_bytes());
@@ -116,20 +116,24 @@ pub(super) fn rewrite_entries<'a>(
         let before = &text[end..span.start];
         end = span.end;
         let Some(value) = change(key, *value) else { continue };
-        result += if is_first { before.trim_start_matches([',', ' ', '\t', '\r', '\n']) } else { before };
-        result += &value;
+        let before = if is_first { before.trim_start_matches([',', ' ', '\t', '\r', '\n']) } else { before };
+        pieces.extend([before.into(), value]);
         is_first = false;
     }
     for (key, value) in added {
         if !std::mem::take(&mut is_first) {
-            result.extend([",", if gap.len() <= MAX_INDENT_BYTES { gap } else { "" }]);
+            pieces.extend([",", if gap.len() <= MAX_INDENT_BYTES { gap } else { "" }].map(Cow::from));
         }
         if container.kind() == Kind::Object {
-            result.extend([quoted(key).as_str(), if gap.is_empty() { ":" } else { ": " }]);
+            pieces.extend([quoted(key).into(), if gap.is_empty() { ":" } else { ": " }.into()]);
         }
-        result += value;
+        pieces.push(value.into());
     }
-    if is_first { [&text[..1], &text[text.len() - 1..]].concat() } else { result + &text[end..] }
+    if is_first {
+        return [&text[..1], &text[text.len() - 1..]].concat();
+    }
+    pieces.push(text[end..].into());
+    pieces.concat()
 }
 
 /// Replaces values that were read from `json`. They come in the order of the text.

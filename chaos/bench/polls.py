@@ -27,7 +27,7 @@ from signal import SIGTERM
 
 from harness import fetch, require, reserve_ports, run, running, started, until
 from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, key, next_line, spawn
-from results import Figures, Results, in_turns, main, ratios
+from results import Figures, Part, Results, in_turns, main, ratios
 
 PROJECT = "polled"
 GZIP = {"accept-encoding": "gzip"}
@@ -264,5 +264,5 @@ if __name__ == "__main__":
     parser.add_argument("--seconds", type=int, default=2, help="length of one measurement; with TLS, three times that")
     parser.add_argument("--document", type=Path, help="a Statsig project; default: a generated one")
     parser.add_argument("--previous", help="an earlier program, to compare with")
-    parts = {"plain": partial(polls, scheme="http"), "tls": partial(polls, scheme="https"), "previous": previous}
+    parts: dict[str, Part] = {"plain": partial(polls, scheme="http"), "tls": partial(polls, scheme="https"), "previous": previous}
     sys.exit(main(parser, parts, enforce=False))

@@ -15,8 +15,8 @@ from contextlib import ExitStack, contextmanager, suppress
 from functools import partial
 from pathlib import Path
 
-from harness import require
-from nodes import HIGH_LIMITS, Node, cluster, create, key, repeating
+from harness import repeating, require
+from nodes import HIGH_LIMITS, Node, cluster, create, key
 from polls import CLOSE, Load, certified_directory, get, restart
 from results import Results, in_turns, main, ratios
 

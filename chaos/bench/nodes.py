@@ -6,9 +6,8 @@ import random
 import re
 import subprocess
 import tempfile
-import threading
 import time
-from collections.abc import Callable, Iterable, Iterator, Sequence
+from collections.abc import Iterable, Iterator, Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
 from pathlib import Path
@@ -181,23 +180,3 @@ def cluster(
             node.command[:0] = launcher
         with harness.cluster(nodes, round_trips_ms=round_trips_ms):
             yield nodes[0].leader()
-
-
-@contextmanager
-def repeating(action: Callable[[], object], interval_s: float) -> Iterator[None]:
-    """Repeats an action on a thread during the block. Raises the action's exception at the end."""
-    stop = threading.Event()
-
-    def repeat() -> None:
-        due = time.monotonic()
-        while not stop.wait(due - time.monotonic()):
-            action()
-            due = max(due + interval_s, time.monotonic())
-
-    with ThreadPoolExecutor(1) as pool:
-        repeated = pool.submit(repeat)
-        try:
-            yield
-        finally:
-            stop.set()
-        repeated.result()

@@ -20,8 +20,8 @@ from ipaddress import IPv4Address
 from pathlib import Path
 from typing import Any
 
-from harness import CommandError, running
-from nodes import Node, cluster, document, key, lap, repeating, report, unserved
+from harness import CommandError, repeating, running
+from nodes import Node, cluster, document, key, lap, report, unserved
 from results import Results, main
 
 CALM = [f"calm-{number}" for number in range(1, 5)]

@@ -33,8 +33,8 @@ from functools import partial
 from statistics import median
 
 import agent
-from harness import Process, fetch, running, until
-from nodes import NO_SHEDDING, Node, Server, cluster, create, document, key, lap, repeating, report, unserved
+from harness import Process, fetch, repeating, running, until
+from nodes import NO_SHEDDING, Node, Server, cluster, create, document, key, lap, report, unserved
 from results import Figures, Results, main
 from soak_flags import MAX_DELAY_S, Client, Flags, Mirror, Values, flagd_document, unleash_document
 

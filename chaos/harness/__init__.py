@@ -3,6 +3,7 @@
 # These imports are the interface.
 # ruff: noqa: F401
 # mypy: implicit-reexport
+from .background import repeating
 from .checks import Failed, check, until
 from .client import TOKEN, Client
 from .cluster import cluster, lone_node

@@ -4,10 +4,9 @@ import hashlib
 import json
 import threading
 from collections import defaultdict
-from concurrent.futures import ThreadPoolExecutor
-from contextlib import contextmanager
 from functools import partial
 
+from harness.background import repeating
 from harness.checks import until
 from harness.client import Client
 from harness.cluster import cluster
@@ -19,24 +18,6 @@ from samples import statsig_shop
 
 LIVE, BUSY = "shop/live", "shop/busy"
 EARLY, LATE, _ = REGIONS
-
-
-@contextmanager
-def repeating(action, interval_s):
-    """Repeats the action in a thread, and raises its first error at the end of the block."""
-    done = threading.Event()
-
-    def repeat():
-        while not done.wait(interval_s):
-            action()
-
-    with ThreadPoolExecutor(1) as pool:
-        result = pool.submit(repeat)
-        try:
-            yield
-        finally:
-            done.set()
-            result.result()
 
 
 def download(server, key):

@@ -31,6 +31,7 @@ use http_body::Body;
 use meridian_ratelimit::min_throughput::MinThroughput;
 use meridian_replication::PublicPort;
 use meridian_replication::platform::TcpListener;
+use rustix::io::Errno;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 use tower::{BoxError, ServiceExt as _};
@@ -223,8 +224,13 @@ async fn accept<S: Handler>(
             !serves_loopback && accepted.as_ref().is_ok_and(|(_, from)| canonical(*from).ip().is_loopback());
         let (socket, address) = match accepted {
             Ok((socket, address)) => (socket, canonical(address)),
-            Err(_) => {
+            Err(error) => {
                 counts.accept_failed();
+                if let Some(port) = public_port
+                    && matches!(Errno::from_io_error(&error), Some(Errno::MFILE | Errno::NFILE))
+                {
+                    port.note_exhausted();
+                }
                 tokio::time::sleep(ACCEPT_BACKOFF).await;
                 continue;
             }

@@ -1,7 +1,7 @@
 //! `follow`, `watch` and edges leave a node that is cut off, and stay when all nodes are stale. A leader that
-//! was late says so, and one that stops last logs no error.
+//! was late says so, one without file descriptors hands over, and one that stops last logs no error.
 
-use rustix::process::Signal;
+use rustix::process::{Pid, Resource, Rlimit, Signal, getrlimit, prlimit};
 
 use super::support::{Cut, ManualCluster, NO_PAUSES, Process, Staleness, signal, until};
 
@@ -58,6 +58,20 @@ fn paused_leader_names_the_cause_of_the_election() {
     });
     signal(leader.pid(), Signal::CONT);
     leader.wait_says("raft's thread was late by more than a heartbeat");
+}
+
+#[test]
+fn leader_without_file_descriptors_hands_over() {
+    let cluster = ManualCluster::new(3).with_elections().start();
+    let leader = cluster.leader();
+    let others = [1, 2].map(|offset| &cluster.nodes[(leader + offset) % 3]);
+    // The open connections of Raft keep working, so the followers do not miss their leader.
+    let none = Rlimit { current: Some(0), ..getrlimit(Resource::Nofile) };
+    prlimit(Pid::from_raw(cluster.nodes[leader].pid().cast_signed()), Resource::Nofile, none).unwrap();
+    until("another node leads", || {
+        others.iter().any(|node| node.metric("meridian_raft_is_leader") == Some(1.0))
+    });
+    others[0].meridian(&["project", "create", "blog"]).ok();
 }
 
 #[test]

@@ -62,7 +62,8 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
         if cluster.links.lock().could_lead(raft.lease()) {
             backoff.elapse(raft.heartbeat_interval);
         }
-        let is_backing_off = backoff.is_running();
+        // A node without file descriptors would have to give the lead away again.
+        let is_backing_off = backoff.is_running() || cluster.public_port.is_exhausted();
         *cluster.verdict.lock() = Verdict { lasting_stall: tenure.lasting_stall(), is_backing_off };
 
         let contact = raft.with_metrics(|metrics| metrics.last_leader_contact);
@@ -79,6 +80,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
 fn look(cluster: &Coordinator) -> Option<Look> {
     let raft = &cluster.raft;
     let eligibility = cluster.links.lock().eligibility(raft.id);
+    let port = &cluster.public_port;
     raft.with_metrics(|metrics| {
         let committed_index = metrics.local_committed.map_or(0, |log_id| log_id.index);
         metrics.state.is_leader().then(|| Look {
@@ -89,7 +91,7 @@ fn look(cluster: &Coordinator) -> Option<Look> {
             committed_index,
             uncommitted_bytes: cluster.log.bytes_since(committed_index),
             is_blocked: eligibility == Eligibility::Blocked && !planted("blocked-leader-stays"),
-            is_port_closed: eligibility == Eligibility::PortClosed && cluster.public_port.is_idle(),
+            is_port_closed: port.is_exhausted() || (eligibility == Eligibility::PortClosed && port.is_idle()),
         })
     })
 }
@@ -98,7 +100,11 @@ fn look(cluster: &Coordinator) -> Option<Look> {
 /// the followers elect a leader, because this node sends no more heartbeats.
 async fn step_down(cluster: &Coordinator, stall: Stall) -> Option<()> {
     let to = successor(cluster, stall)?;
-    tracing::warn!(to, ?stall, "this leader steps down, because it makes no progress: check its network");
+    tracing::warn!(
+        to,
+        ?stall,
+        "this leader steps down, because it makes no progress: check its network and file descriptors"
+    );
     cluster.raft.engine().ok()?.trigger().transfer_leader(to).await.ok()
 }
 
@@ -110,7 +116,8 @@ fn successor(cluster: &Coordinator, stall: Stall) -> Option<u64> {
     let better = roster.members.iter().filter(|(node, progress)| {
         // No probe shows why commits are late. If they are late under each leader, the lead must not go round.
         let has_failed_too = stall == Stall::NoCommit && progress.eligibility == Eligibility::BackingOff;
-        let is_reachable = stall != Stall::PortClosed || links.is_port_open(**node) == Some(true);
+        // The followers' ports are not tried while only the leader's descriptors are at fault.
+        let is_reachable = stall != Stall::PortClosed || links.is_port_open(**node) != Some(false);
         progress.voter
             && !has_failed_too
             && is_reachable

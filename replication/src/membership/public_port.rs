@@ -13,6 +13,7 @@ use tokio::time::Instant;
 #[derive(Clone, Debug, Default)]
 pub struct PublicPort {
     idle_at: Arc<Mutex<Option<Instant>>>,
+    exhausted_at: Arc<Mutex<Option<Instant>>>,
 }
 
 impl PublicPort {
@@ -24,7 +25,21 @@ impl PublicPort {
         *self.idle_at.lock() = is_idle.then(Instant::now);
     }
 
-    pub(super) fn is_idle(&self) -> bool {
-        self.idle_at.lock().is_some_and(|at| at.elapsed() < 2 * Self::NOTE_INTERVAL)
+    /// The listener has no file descriptor for a waiting connection. No probe shows that, because the kernel still
+    /// completes the connection. A flood cannot cause it, because the limit of connections leaves descriptors free.
+    pub fn note_exhausted(&self) {
+        *self.exhausted_at.lock() = Some(Instant::now());
     }
+
+    pub(super) fn is_idle(&self) -> bool {
+        self.idle_at.lock().is_some_and(is_recent)
+    }
+
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.exhausted_at.lock().is_some_and(is_recent)
+    }
+}
+
+fn is_recent(noted_at: Instant) -> bool {
+    noted_at.elapsed() < 2 * PublicPort::NOTE_INTERVAL
 }

@@ -17,7 +17,7 @@ pub(super) fn stall(leader: &NodeStatus) -> Option<Diagnosis> {
         Stall::Blocked => ("its links to a majority lose large packets or inbound connections", CHECK_LINKS),
         Stall::PortClosed => (
             "the other voters cannot connect to its public gRPC port",
-            "check the firewall in front of that port, or move the lead with `meridian leader transfer` from its machine",
+            "check the firewall in front of that port and the node's file descriptors, or move the lead with `meridian leader transfer` from its machine",
         ),
         Stall::NoLease => (
             "the voters answer it too late",
@@ -48,7 +48,7 @@ pub(super) fn risks(reports: &[NodeReport]) -> Vec<Diagnosis> {
         }
         if status.is_backing_off && status.leader != id {
             findings.push(Subject::Leader.warning(
-                format!("node {id} avoids the lead, because it made no progress as leader"),
+                format!("node {id} avoids the lead, because it made no progress as leader or has no file descriptors"),
                 "read its log, and check its network. With sound links it can lead again within ten minutes",
             ));
         }

@@ -30,7 +30,9 @@ module.exports = inBrowser({ statsig: "/statsig-page.js" }, async (start) => {
 
   // The client does not poll by itself. A poll must not overlap with a change of the user.
   let last = Promise.resolve();
-  const inTurn = (work) => (last = last.then(work));
+  // Above 50 requests a second, the client drops a request without an error, and the user gets the defaults.
+  const pause = () => new Promise((resolve) => setTimeout(resolve, 21));
+  const inTurn = (work) => (last = last.then(pause).then(work));
   const poll = () => inTurn(() => client.updateUserAsync(client.getContext().user)).then(() => setTimeout(poll, 1_000));
   poll();
   return {

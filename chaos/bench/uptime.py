@@ -32,8 +32,10 @@ CODINGS = ("identity", "gzip", "zstd")
 FORMATS = ("statsig", "flagd", "unleash")
 # A round changes each project this often, with new clients.
 CHANGES_PER_ROUND = 20
-# Idle threads end after 10 s, and the allocator returns their memory a little later.
+# Idle threads end after 10 s.
 SETTLING_S = 15
+# By default, an idle process keeps up to 20 MB of freed memory for an unpredictable time, which would look like a leak.
+RETURNS_FREED_MEMORY = {"MIMALLOC_PURGE_DELAY": "0"}
 MEMORY = "MB of memory"
 # The log is cut in chunks, so its size depends on the moment.
 LOG_MB = 48
@@ -178,6 +180,7 @@ def figures(server: Node) -> Figures:
 def restart(args: argparse.Namespace, results: Results) -> None:
     def after(rounds: int) -> dict[str, Figures]:
         for server in servers.values():
+            server.variables |= RETURNS_FREED_MEMORY
             server.restart()
         for _ in range(rounds):
             one_round(**servers)

@@ -62,7 +62,10 @@ fn paused_leader_names_the_cause_of_the_election() {
 
 #[test]
 fn leader_without_file_descriptors_hands_over() {
-    let cluster = ManualCluster::new(3).with_elections().start();
+    let cluster = ManualCluster::new(3).with_elections().start_seeded("1");
+    // A node that has just started still creates files, and would lose the lead through a failed disk instead.
+    cluster.wait_equal();
+    cluster.wait_healthy();
     let leader = cluster.leader();
     let others = [1, 2].map(|offset| &cluster.nodes[(leader + offset) % 3]);
     // The open connections of Raft keep working, so the followers do not miss their leader.

@@ -69,7 +69,7 @@ scripts:
     done
     ruff format --check
     ruff check
-    pytest --quiet -p no:cacheprovider .ci/proof .ci/test_run.py
+    pytest --quiet -rfEs -p no:cacheprovider .ci/proof .ci/test_run.py
     python3 -m doctest chaos/bench/results.py chaos/bench/soak.py
     # Tests need no types. Two runs, because .ci and the benchmarks each have a module `results`.
     git ls-files '.ci/*.py' ':!.ci/*test_*' | xargs mypy --strict --cache-dir target/mypy

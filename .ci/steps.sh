@@ -1,6 +1,9 @@
 # shellcheck shell=bash
 # How .ci/run runs its steps. Each runs once, and the run exits with 0 only if every step has ended with 0 in its time.
 # A line that begins with SKIPPED counts as one skip, and its step does not count as passed.
+#
+# No process id is kept, because the kernel gives it to another process once a step has ended. Instead, a step holds the lock
+# of its status file while it runs, and writes its exit code there. A step that ends without one has failed.
 
 # The caller sets it. The steps of one part have different names.
 part=
@@ -38,20 +41,25 @@ beside() {
     log=$(log_of "$1")
     commands[$1]=$(printf ' %q' "${@:3}")
     : >"$log"
-    timed "$@" >>"$log" 2>&1 &
-    running[$1]=$!
+    # The step inherits the lock, so that it never seems to have ended before it has begun.
+    {
+        flock 9
+        running[$1]=true
+        timed "$@" >>"$log" 2>&1 &
+    } 9>"$(status_of "$1")"
 }
 
 # until_prints NAME PATTERN: also returns when the step has ended.
 until_prints() {
-    while kill -0 "${running[$1]}" 2>/dev/null && ! grep --quiet "$2" "$(log_of "$1")"; do sleep 0.2; done
+    until flock --nonblock "$(status_of "$1")" true || grep --quiet "$2" "$(log_of "$1")"; do sleep 0.2; done
 }
 
 # finish NAME: shows what the step prints until it ends.
 finish() {
     printf '\n== %s: %s (%s s since the start)\n' "$part" "$1" "$SECONDS"
-    # In the foreground, it would delay the traps.
-    tail --lines=+1 --follow --sleep-interval=0.05 --pid="${running[$1]}" "$(log_of "$1")" &
+    # In the foreground, these would delay the traps.
+    flock "$(status_of "$1")" true &
+    tail --lines=+1 --follow --sleep-interval=0.05 --pid=$! "$(log_of "$1")" &
     wait $!
     record "$1"
 }
@@ -72,7 +80,16 @@ need() {
 
 log_of() { echo "$kept/$part-${1//[^A-Za-z0-9]/-}.log"; }
 
-# timed NAME MINUTES COMMAND…: the last line of its output says how the command ended.
+status_of() { echo "$(log_of "$1").status"; }
+
+# Signals only the children that this shell still has, and waits for them.
+end_jobs() {
+    local pid
+    for pid in $(jobs -pr); do kill "$pid" 2>/dev/null || true; done
+    wait
+}
+
+# timed NAME MINUTES COMMAND…: the last line of its output says how the command ended. Descriptor 9 is the status file.
 timed() {
     local began=$SECONDS
     local left=$((last_second - SECONDS))
@@ -82,22 +99,23 @@ timed() {
         echo "the run has no time left (raise CI_MINUTES)"
         return 1
     fi
-    timeout --kill-after=40 "$limit" "${@:3}" &
-    trap 'kill $! 2>/dev/null && wait; printf "\nended with the run\n"; exit 1' TERM
+    trap 'end_jobs; printf "\nended with the run\n"; exit 1' TERM
+    # A daemon that the command leaves behind must not keep the lock.
+    timeout --kill-after=40 "$limit" "${@:3}" 9>&- &
     wait $! || code=$?
     case $code in
         0) printf '\n%s s\n' $((SECONDS - began)) ;;
         124) printf '\nout of time after %s s\n' $((SECONDS - began)) ;;
         *) printf '\nexit code %s after %s s\n' "$code" $((SECONDS - began)) ;;
     esac
-    return "$code"
+    echo "$code" >&9
 }
 
+# record NAME: for a step that has ended.
 record() {
     local log own_skips outcome ending
     log=$(log_of "$1")
-    codes[$1]=0
-    wait "${running[$1]}" || codes[$1]=$?
+    codes[$1]=$(<"$(status_of "$1")")
     unset 'running[$1]'
     ending=$(tail --lines=1 "$log")
     mapfile -t own_skips < <(grep --text '^SKIPPED' "$log")
@@ -124,7 +142,7 @@ record() {
 summary() {
     local name
     trap '' HUP INT TERM
-    kill "${running[@]}" 2>/dev/null || true
+    end_jobs
     for name in "${!running[@]}"; do record "$name"; done
     $is_complete || failures+=("FAILED the remaining steps: the run ended before them")
     {

@@ -93,6 +93,75 @@ def test_run_without_time_or_with_a_signal_fails(variables, step):
     assert re.search(r"repeat the step: .*\.ci/api\.sh", done.stdout)
 
 
+def run_steps(script, prefix=""):
+    Path("steps").write_text(f"set -euo pipefail\nsource .ci/steps.sh\npart=test\nbegin_run 1 again\n{script}")
+    return run(f"{prefix} bash steps")
+
+
+# After `reuse PID`, each new process gets that id if it is free.
+REUSE = """
+reuse() {
+    while [ -e /proc/$1 ]; do sleep 0.02; done
+    set -T
+    trap "echo $(($1 - 1)) >/proc/sys/kernel/ns_last_pid" DEBUG
+}
+stop_reusing() { trap - DEBUG; }
+"""
+
+
+def run_reusing_ids(script):
+    """The script has process ids of its own, and its processes end with it."""
+    namespace = "unshare --map-root-user --pid --fork --kill-child --mount-proc"
+    if (probe := run(f"{namespace} sh -c 'echo 9 >/proc/sys/kernel/ns_last_pid'")).returncode != 0:
+        pytest.skip(f"this machine gives no namespace with chosen process ids: {probe.stderr}")
+    return run_steps(REUSE + script, namespace)
+
+
+@pytest.mark.parametrize(("first", "second"), [(0, 0), (0, 3), (3, 0)])
+def test_steps_with_one_process_id_keep_their_own_status(first, second):
+    done = run_reusing_ids(f"""
+        beside first 1 sh -c 'exit {first}'
+        pid=$!
+        reuse $pid
+        beside second 1 sh -c 'exit {second}'
+        stop_reusing
+        [ $! = $pid ]
+        finish first
+        finish second
+        end_run
+    """)
+    outcomes = re.findall(r"(?m)^  (passed|FAILED) +test: ", done.stdout)
+    assert outcomes == ["FAILED" if code else "passed" for code in (first, second)], done.stdout
+    assert done.returncode == bool(first or second)
+
+
+@pytest.mark.parametrize("then", ["", "finish first", "until_prints first never"])
+def test_stranger_with_the_id_of_a_step_is_neither_awaited_nor_signalled(then):
+    done = run_reusing_ids(f"""
+        beside first 1 true
+        pid=$!
+        reuse $pid
+        sleep 30 &
+        stop_reusing
+        [ $! = $pid ]
+        disown
+        trap '(summary) || true; sleep 0.2; [ ! -e /proc/$pid ] || echo "the stranger lives"' EXIT
+        {then}
+        end_run
+    """)
+    assert done.stdout.endswith("1 passed, 0 failed, 0 skipped\nthe stranger lives\n"), done.stdout
+
+
+def test_step_that_ends_without_a_status_fails():
+    done = run_steps("beside killed 1 sleep 1; kill -KILL $!; finish killed; end_run")
+    assert (done.returncode, counts(done)) == (1, (0, 1, 0))
+
+
+def test_step_ends_before_a_daemon_that_it_leaves():
+    done = run_reusing_ids("step leaves 1 setsid --fork sh -c 'sleep 30; touch ended'; end_run")
+    assert (done.returncode, Path("ended").exists()) == (0, False)
+
+
 def test_seeds_follow_from_the_commit():
     commit = "git -c user.name=test -c user.email=test@example.com commit --allow-empty --message change"
     first = run(f"git init && {commit} && .ci/run simulation").calls

@@ -87,10 +87,10 @@ def test_run_passes_only_if_every_step_ran_and_none_failed(seed):
     [("CI_MINUTES=0", ""), ("CI_MINUTES=1 SECONDS=58", "sleep 600"), ("", "kill $(cat pid); sleep 600")],
 )
 def test_run_without_time_or_with_a_signal_fails(variables, step):
-    program(".ci/api.sh", step)
-    done = run(f"echo $$ >pid; exec env {variables} .ci/run api")
+    program("target/tools/bin/cargo", step)
+    done = run(f"echo $$ >pid; exec env {variables} .ci/run simulation")
     assert (done.returncode, counts(done)[0]) == (1, 0)
-    assert re.search(r"repeat the step: .*\.ci/api\.sh", done.stdout)
+    assert re.search("repeat the step: cargo build", done.stdout)
 
 
 def run_steps(script, prefix=""):
@@ -169,7 +169,9 @@ def test_seeds_follow_from_the_commit():
     assert run(f"{commit} && .ci/run simulation").calls != first
 
 
-@pytest.mark.parametrize(("command", "hint"), [(".ci/run api nothing", " ".join(PARTS)), ("CI_SEED=x .ci/run", "whole number")])
+@pytest.mark.parametrize(
+    ("command", "hint"), [(".ci/run clients nothing", " ".join(PARTS)), ("CI_SEED=x .ci/run", "whole number")]
+)
 def test_wrong_command_runs_nothing(command, hint):
     done = run(command)
     assert (done.returncode, done.calls) == (64, [])

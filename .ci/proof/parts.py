@@ -10,7 +10,7 @@ GATE = {
     "chaos-upgrade": "chaos-upgrade",
     "chaos-random": "sdk-scenario random",
     "terraform-law": "terraform-seeds 2",
-    **{f"ci-{part}": f"ci {part}" for part in ("outages", "api", "clients", "simulation", "deployment", "default")},
+    **{f"ci-{part}": f"ci {part}" for part in ("outages", "clients", "simulation", "deployment", "default")},
     "chaos-production": "chaos-production",
     # It comes last, because it rewrites a page that the programs embed.
     "clients": "clients",

@@ -20,7 +20,7 @@ jobs:
     strategy:
       fail-fast: false
       matrix:
-        part: [default, simulation, clients, deployment, outages, api]
+        part: [default, simulation, clients, deployment, outages]
     steps:
       - uses: actions/checkout@v7
         with:

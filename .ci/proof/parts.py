@@ -67,8 +67,6 @@ EXCUSED_SKIPS = {
     "ci-default": "root reads it all the same|does not name a directory of projects",
     # The part `clients` builds it, and runs the same test.
     "ci-clients": "Unleash Edge is not installed",
-    # That test applies only to releases before 0.5.0, which lack the format `text`.
-    "chaos-upgrade": "the earlier release knows the format",
 }
 
 # A part that takes longer has failed. The longest ones run for an hour.

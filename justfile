@@ -1,5 +1,4 @@
 # Every action of this project. `just` lists the common ones; the private ones run by their names too.
-# The recipes that node/tests/released/interface.txt lists keep their names and their arguments.
 
 set shell := ["bash", "-euo", "pipefail", "-c"]
 
@@ -165,16 +164,6 @@ unleash *SEEDS: build-dist
 suite NAME BINARY=built *WORDS:
     node/tests/run.sh {{BINARY}} {{NAME}} {{WORDS}}
 
-# nginx in front of a node, through an outage. Needs Debian's nginx, else SKIPPED.
-[group("test"), private]
-cdn BINARY=built:
-    node/tests/run.sh {{BINARY}} cdn
-
-# Backups in an object store: by hand, on a schedule, damaged, foreign, restored. Against moto; needs Python and PyPI.
-[group("test"), private]
-backup-s3 BINARY=built:
-    node/tests/run.sh {{BINARY}} backup
-
 # Test that Prometheus scrapes the metrics and alerts on a partitioned region. Needs Debian's prometheus.
 [group("test"), private]
 prometheus BINARY=built:
@@ -227,12 +216,6 @@ cargo-install:
 [group("deploy"), private]
 macos-check:
     node/packaging/macos.sh
-
-# Build and operate a local cluster of three regions with Terraform. Needs Terraform and root.
-[group("deploy"), private]
-terraform-local:
-    cargo build --release -p meridian -p meridian-client --bins --example keep_reading
-    terraform/check.sh target/release/meridian local
 
 # Apply the module hosts with Terraform and OpenTofu to containers with sshd and systemd. Needs root, a Debian mirror and micromamba.
 [group("deploy"), private]
@@ -291,12 +274,6 @@ chaos-upgrade REVISION="" *ARGS: (build profile)
 soak MINUTES="30" REPORT="target/soak" *ARGS: (build profile)
     chaos/bench/loopback.sh python3 chaos/bench/soak.py {{programs}}/meridian --minutes {{MINUTES}} --report {{REPORT}} {{ARGS}}
 
-# List the faults that this machine supports. Needs root.
-[group("chaos"), private]
-chaos-doctor *ARGS:
-    cargo build --release -p meridian-chaos
-    target/release/meridian-chaos doctor {{ARGS}}
-
 # Run the scenario of CI: five minutes of kernel-level faults, which Porcupine judges too. Only exit code 0 is a pass.
 [group("chaos"), private]
 chaos-ci BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos": \
@@ -314,15 +291,6 @@ chaos-production *ARGS: build-dist \
 chaos-full *ARGS: build-dist \
     (with-porcupine "target/dist/meridian-chaos" replace_regex("--report target/chaos/full " + ARGS, '.*--report[ =](\S+).*', '$1') \
         "node/tests/sdk/chaos.sh target/dist/meridian target/dist/meridian-chaos --duration 60m" ARGS)
-
-# Five nodes in three regions, every fault once, under load. Needs root and TUN devices, else SKIPPED. About four minutes.
-[group("chaos"), private]
-chaos-smoke *ARGS: (scenario "smoke" ARGS)
-
-# Lose the leader in four ways. Two minutes.
-[group("chaos"), private]
-chaos-short BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
-    {{CHAOS}} run --binary {{BINARY}} --scenario leaders
 
 # Seven staged rollouts under faults, and sixteen to real SDKs that die or do not. A quarter of an hour. Needs PyPI.
 [group("chaos"), private]
@@ -344,10 +312,6 @@ one-way *ARGS: (scenario "one-way" ARGS)
 # Restart all nodes in turn under load.
 [group("chaos"), private]
 rolling-restart *ARGS: (scenario "rolling-restart" ARGS)
-
-# Kill nodes under load and check that nothing acknowledged is lost. 100 kills take ten minutes. Needs root and TUN devices.
-[group("chaos"), private]
-crash-loop KILLS="100" *ARGS: (scenario "crash-loop" "--duration $((" + KILLS + " * 6))s" ARGS)
 
 # Cut the power of all nodes at once and check that no acknowledged publish is lost.
 [group("chaos"), private]
@@ -391,15 +355,6 @@ measure SCRIPT *ARGS: build-dist
     chaos/bench/install.sh {{SCRIPT}}
     PATH=$PATH:$PWD/target/peers/bin chaos/bench/loopback.sh python3 chaos/bench/{{SCRIPT}}.py target/dist/meridian {{ARGS}}
 
-# Smoke-test the serving benchmark. Needs `meridian-baseline` in the directory of BINARY.
-[group("measure"), private]
-bench-short BINARY="target/release/meridian":
-    python3 chaos/bench/serving.py {{BINARY}} --rounds 1 --time-ms 200 --watchers 200 --streams 1000 --projects 50
-
-# Publish throughput beside a three-node etcd in the same run, large documents beside small, publish to push.
-[group("measure"), private]
-bench-publish *ARGS: (measure "publish" ARGS)
-
 # Measure an agent with flagd's provider behind it: failover, a start from disk, added time, memory. Needs PyPI.
 [group("measure"), private]
 bench-agent *ARGS: build-dist
@@ -417,17 +372,6 @@ bench-failover REPORT="target/failover" *ARGS: (build profile)
 bench-overload REPORT="target/overload" *ARGS: (measure "overload" "--report" REPORT ARGS)
     cargo bench -p meridian-ratelimit --bench decision
 
-# Run a small herd and unknown keys, without judging times.
-[group("measure"), private]
-overload-short BINARY="target/release/meridian":
-    python3 chaos/bench/overload.py {{BINARY}} --parts herd,bogus --streams 2000 --document-bytes 500000 --bogus-keys 100000 --without-times
-
-# Measure the cost of metrics and tracing (needs valgrind), and the log lines that sampling saves.
-[group("measure"), private]
-bench-telemetry BINARY="target/release/meridian" *ARGS:
-    python3 chaos/bench/telemetry.py {{BINARY}} {{ARGS}}
-    python3 chaos/bench/sampling.py {{BINARY}}
-
 # Measure how many SDK events a node ingests per second of processor time.
 [group("measure"), private]
 bench-events BINARY="target/release/meridian" *ARGS:
@@ -437,11 +381,6 @@ bench-events BINARY="target/release/meridian" *ARGS:
 bench-statsig BINARY="target/release/meridian" *ARGS:
     node/tests/sdk/run.sh - --install statsig-python
     target/sdk-statsig-python/bin/python chaos/bench/statsig_clients.py {{BINARY}} {{ARGS}}
-
-# Measure the size and latency of `/metrics` and `/slo` with 10,000 projects.
-[group("measure"), private]
-metrics-size BINARY="target/release/meridian" *ARGS:
-    python3 chaos/bench/metrics_size.py {{BINARY}} {{ARGS}}
 
 # Measure how soon a lone node with 100,000 releases serves after a kill and after a stop, and its memory.
 [group("measure"), private]

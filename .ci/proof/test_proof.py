@@ -224,3 +224,11 @@ def test_gate_workflow_and_guide_have_each_part_of_ci():
 def test_workflow_runs_each_weekly_part():
     workflow = (ROOT / ".github/workflows/weekly.yml").read_text()
     assert sorted(" ".join(re.findall("parts: (.*)", workflow)).split()) == sorted(WEEKLY)
+
+
+def test_measured_pages_name_their_commit():
+    def build_in(page):
+        return re.search(r"meridian [\d.]+, commit [0-9a-f]{7,}", (ROOT / "docs" / page).read_text())
+
+    assert build_in("reference/tested-clients.md")
+    assert build_in("proof/README.md")[0] == build_in("proof/summary.md")[0], "bring the page's figures and commit up to date"

@@ -1,6 +1,6 @@
 """Writes the results of a run into the manual."""
 
-from harness import ROOT
+from harness import ROOT, run
 
 PAGE = ROOT / "docs/reference/tested-clients.md"
 BEGIN = "<!-- node/tests/sdk/table.py writes from here -->\n"
@@ -42,7 +42,8 @@ def write(matrix, missing):
         if sentences := " ".join([client.note, *(quirk.__doc__ for quirk in client.quirks)]).split():
             notes.append(f"- **{client.title}.** {' '.join(sentences)}")
     notes += [f"- **{client.title}** did not run, because it was not installed." for client in missing]
-    summary = "All clients passed, and none had an unexplained difference."
+    build = ", ".join(run(matrix.binary, "--version").stdout.splitlines()[:2])
+    summary = f"The table was measured with {build}. All clients passed, and none had an unexplained difference."
     before, _, rest = PAGE.read_text().partition(BEGIN)
     _, _, after = rest.partition(END)
     PAGE.write_text("\n".join([before + BEGIN, summary, "", rows(matrix.rows), "", *notes, "", END + after]))

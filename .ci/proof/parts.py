@@ -5,19 +5,18 @@ GATE = {
     "image": "image",
     "packaging-install": "deb packaging-install",
     "chaos-stop": "sdk-scenario stop",
-    "bench-uptime": "measure uptime",
-    "laws": "laws",
     "chaos-upgrade": "chaos-upgrade",
     "chaos-random": "sdk-scenario random",
-    "terraform-law": "terraform-seeds 2",
-    **{f"ci-{part}": f"ci {part}" for part in ("outages", "clients", "simulation", "deployment", "default")},
-    "chaos-production": "chaos-production",
-    # It comes last, because it rewrites a page that the programs embed.
-    "clients": "clients",
+    # .github/workflows/ci.yml runs the other parts of .ci/run on the candidate.
+    "ci-clients": "ci clients",
+    "ci-default": "ci default",
 }
 
 # .github/workflows/weekly.yml runs these. They hold up no release, so their results are not recorded.
 WEEKLY = {
+    "chaos-production": "chaos-production",
+    "clients": "clients",
+    "laws": "laws",
     "rolling-restart": "rolling-restart",
     "one-way": "one-way",
     "power-loss": "power-loss 100",
@@ -27,6 +26,7 @@ WEEKLY = {
     "outage-far": "scenario outage-far",
     "slow-disks": "slow-disks target/dist/meridian",
     "soak": "soak 60",
+    "bench-uptime": "measure uptime",
     "sim-soak": "sim-soak --seeds 600",
     "sim-liveness": "sim-soak --liveness --seeds 300",
     "sim-crashes": "sim-crashes --seeds 20",
@@ -65,8 +65,6 @@ WEEKLY = {
 EXCUSED_SKIPS = {
     # The gate runs as root, and has no user's projects.
     "ci-default": "root reads it all the same|does not name a directory of projects",
-    # The part `clients` builds it, and runs the same test.
-    "ci-clients": "Unleash Edge is not installed",
 }
 
 # A part that takes longer has failed. The longest ones run for an hour.

@@ -210,7 +210,7 @@ def test_real_parts_are_recipes_that_take_the_released_build(monkeypatch):
         assert not re.search(r"\bjust \w|target/(release|debug)/meridian(?!-sim)", commands_of(name)), name
 
 
-def test_gate_workflow_and_guide_have_each_part_of_ci():
+def test_workflow_and_guide_have_each_part_of_ci():
     def find(pattern, path):
         return re.findall(pattern, (ROOT / path).read_text(), re.MULTILINE)
 
@@ -218,7 +218,15 @@ def test_gate_workflow_and_guide_have_each_part_of_ci():
     assert find(r"^PARTS=\((.*)\)", ".ci/run") == [" ".join(parts)]
     assert find(r"part: \[(.*)\]", ".github/workflows/ci.yml") == [", ".join(parts)]
     assert find(r"^\| `(\w+)` \|", "CONTRIBUTING.md") == parts
-    assert {words for words in GATE.values() if words.startswith("ci ")} == {f"ci {part}" for part in parts}
+    assert {words for words in GATE.values() if words.startswith("ci ")} <= {f"ci {part}" for part in parts}
+
+
+def test_guide_has_each_part_of_the_gate_and_they_take_under_two_hours():
+    guide = (ROOT / "docs/releasing.md").read_text()
+    minutes = dict(re.findall(r"(?m)^\| `([\w-]+)` \|.*\| (\d+) \| [\d.]+ \|$", guide))
+    assert list(minutes) == list(GATE)
+    build = re.search(r"`dist` programs adds \d+ to (\d+) minutes", guide)[1]
+    assert sum(map(int, [build, *minutes.values()])) < 120
 
 
 def test_workflow_runs_each_weekly_part():

@@ -23,12 +23,18 @@ jobs:
       matrix:
         # The parts of a job share a build.
         include:
+          - name: production
+            parts: chaos-production
+          - name: clients
+            parts: clients
+          - name: laws
+            parts: laws
           - name: faults
             parts: rolling-restart one-way power-loss chaos-common-mode chaos-rollouts slow-disks
           - name: outages
             parts: chaos-outage-1 chaos-outage-2 chaos-outage-3 outage-far
           - name: soak
-            parts: soak sim-liveness
+            parts: soak bench-uptime sim-liveness
           - name: searches
             parts: sim-soak sim-crashes sim-writes fuzz
           - name: repeats
@@ -65,6 +71,38 @@ jobs:
       - uses: mamba-org/setup-micromamba@v2
       - run: apt-get update && apt-get install --yes postgresql python3-venv
       - run: .ci/install.sh
+      - if: matrix.name == 'clients'
+        uses: actions/setup-node@v6
+        with:
+          node-version: 20
+      - name: Install the clients and the vendors' test suites
+        if: matrix.name == 'clients'
+        shell: bash
+        env:
+          VENDORS: /opt/vendors
+        run: |
+          rustup component add clippy rustfmt
+          apt-get install --yes composer default-jdk-headless maven ruby-dev unzip
+          gem install statsig --version 2.8.4
+          mkdir "$VENDORS"
+          cd "$VENDORS"
+          composer require --no-interaction 'unleash/client:~2.10.1' guzzlehttp/guzzle symfony/cache
+          curl --fail --location https://github.com/open-feature/flagd/releases/download/flagd%2Fv0.16.1/flagd_0.16.1_Linux_x86_64.tar.gz |
+              tar --extract --gzip --to-stdout --wildcards 'flagd_linux*' >flagd
+          chmod +x flagd
+          git clone https://github.com/open-feature/flagd-testbed
+          git -C flagd-testbed checkout 82ba89e
+          git clone https://github.com/Unleash/client-specification
+          git -C client-specification checkout 931b695
+          cat >>"$GITHUB_ENV" <<END
+          FLAGD=$VENDORS/flagd
+          FLAGD_TESTBED=$VENDORS/flagd-testbed
+          UNLEASH_PHP=$VENDORS/vendor/autoload.php
+          UNLEASH_SPECIFICATIONS=$VENDORS/client-specification/specifications
+          END
+      - name: Build the clients, which must not count against the part's limit
+        if: matrix.name == 'clients'
+        run: cargo build --workspace --example trials && node/tests/sdk/run.sh - --install --proof
       - name: Run the parts
         # A named shell has pipefail, without which tee hides a failure.
         shell: bash
@@ -78,6 +116,7 @@ jobs:
         with:
           name: ${{ matrix.name }}
           path: |
+            ${{ matrix.name == 'clients' && 'docs/reference/tested-clients.md' || '' }}
             target/proof/*.log
             target/chaos
             target/failover

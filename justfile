@@ -146,6 +146,11 @@ fuzz SECONDS="10" *TARGETS:
 laws:
     .ci/laws.sh
 
+# Break the changed rules of `flags` or `writes` with cargo-mutants, and fail if the tests do not notice. At most an hour.
+[group("test"), private]
+mutants RULES *REVISION:
+    .ci/mutants.sh {{RULES}} {{REVISION}}
+
 # The whole matrix with 10,000 evaluations on three new seeds. Writes docs/reference/tested-clients.md.
 [group("test"), private]
 clients: build-dist

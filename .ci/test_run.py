@@ -210,3 +210,44 @@ def test_only_an_inconclusive_scenario_runs_again(runs, porcupine, outcome):
     done = run(".ci/chaos.sh ci 7 kept")
     assert (done.returncode, "SKIPPED" in done.stdout) == (outcome == "failed", outcome == "skipped")
     assert [call.partition("--seed ")[2] for call in done.calls] == [f"7 --report kept/ci-{n + 1}" for n in range(len(runs))]
+
+
+# It lists a mutant if the diff has a rule, and takes the results of a run from a fate.
+CARGO_MUTANTS = """
+case "$*" in
+    install*) ;;
+    *--list) grep '^+rule' target/mutants/writes/changes.diff || true ;;
+    *) fate=$PWD/fates/run; mkdir target/mutants/writes/mutants.out; cd target/mutants/writes/mutants.out
+       touch caught.txt missed.txt timeout.txt; . "$fate" ;;
+esac
+"""
+
+
+@pytest.mark.parametrize(
+    ("words", "fate", "code"),
+    [
+        ("writes", "echo a >caught.txt", 0),
+        ("writes", "echo a >caught.txt; exit 124", 0),
+        ("writes", "echo a >timeout.txt; exit 3", 0),
+        ("writes", "echo a >caught.txt; echo b >missed.txt; exit 2", 1),
+        ("writes", "echo a >caught.txt; echo b >missed.txt; exit 124", 1),
+        ("writes", "exit 4", 1),
+        ("writes", "exit 124", 2),
+        ("writes HEAD", "exit 70", 0),
+        ("writes unknown", "echo a >caught.txt", 1),
+        ("flags", "echo a >caught.txt", 1),
+        ("nothing", "", 64),
+    ],
+)
+def test_changed_rules_pass_only_if_mutants_were_tested_and_none_was_missed(words, fate, code):
+    program("node/control/src/writes/pins.rs", "rule")
+    program("target/cargo-mutants/bin/cargo", CARGO_MUTANTS)
+    Path("fates/run").write_text(fate)
+    commit = "git init && git add node && git -c user.name=test -c user.email=test@example.com commit --message rule"
+    done = run(f"{commit} && .ci/mutants.sh {words}")
+    assert done.returncode == code, done.stdout + done.stderr
+
+
+def test_mutants_of_writes_meet_existing_tests():
+    modules = re.search(r"TESTS_OF_WRITES=\((.*)\)", (HERE / "mutants.sh").read_text())[1].split()
+    assert [module for module in modules if not list(HERE.parent.glob(f"node/tests/*/{module}.rs"))] == []

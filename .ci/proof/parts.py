@@ -31,6 +31,8 @@ WEEKLY = {
     "sim-liveness": "sim-soak --liveness --seeds 300",
     "sim-crashes": "sim-crashes --seeds 20",
     "sim-writes": "sim-soak --writes --seeds 300",
+    "mutants-flags": "mutants flags",
+    "mutants-writes": "mutants writes",
     "fuzz": "fuzz 45",
     "guards-replay": "guards-replay",
     **{f"flaky-{number}": "flaky 2" for number in range(1, 6)},

@@ -37,6 +37,8 @@ jobs:
             parts: soak bench-uptime sim-liveness
           - name: searches
             parts: sim-soak sim-crashes sim-writes fuzz
+          - name: mutants
+            parts: mutants-flags mutants-writes
           - name: repeats
             parts: flaky-1 flaky-2 flaky-3 flaky-4 flaky-5 guards-replay
           - name: third-parties
@@ -57,7 +59,7 @@ jobs:
       - uses: actions/checkout@v7
         with:
           persist-credentials: false
-          # terraform-upgrade takes the released modules from the history.
+          # terraform-upgrade takes the released modules from the history, and the mutants are those of recent changes.
           fetch-depth: 0
       # git refuses a checkout of another user.
       - run: git config --global --add safe.directory '*'
@@ -121,6 +123,7 @@ jobs:
             target/chaos
             target/failover
             target/flaky
+            target/mutants
             target/overload
             target/soak
             chaos/fuzz/libfuzzer/artifacts

@@ -180,7 +180,8 @@ async fn an_unchanged_poll_waits_for_nothing_and_allocates_little() {
 /// condition would grow sixteenfold.
 #[test]
 fn objects_with_shared_condition_take_linear_memory() {
-    use meridian_flags::objects::{Change, Index, edit};
+    use meridian_flags::edits::{Change, edit};
+    use meridian_flags::formats;
     use serde_json::{Value, json};
 
     let allocated = [25, 100, 400].map(|gates| {
@@ -193,7 +194,7 @@ fn objects_with_shared_condition_take_linear_memory() {
             json!({"feature_gates": Value::from_iter(specs), "condition_map": {"c": condition}}).to_string();
         let work = || {
             let index =
-                std::sync::Arc::new(Index::new(meridian_model::Format::Statsig, project.into()).unwrap());
+                std::sync::Arc::new(formats::index(meridian_model::Format::Statsig, project.into()).unwrap());
             for change in
                 [Change::AsIn(index.clone()), Change::Merge(r#"{"salt":""}"#.into()), Change::Delete]
             {

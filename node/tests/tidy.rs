@@ -85,7 +85,7 @@ fn imports(src: &str) -> BTreeSet<(String, String)> {
 
 #[test]
 fn top_level_modules_have_no_import_cycle() {
-    for src in ["node/serve/src", "node/control/src", "replication/src"] {
+    for src in ["node/flags/src", "node/serve/src", "node/control/src", "replication/src"] {
         let mut imports = imports(src);
         assert!(imports.len() > 10, "the imports of {src} were not found");
         // Other modules only re-export the wrappers at their released paths. Clippy refuses a call of one.

@@ -6,7 +6,6 @@ use meridian_evaluation::flagd::{Engine, Failure, User};
 use meridian_evaluation::trial::{self, Surroundings};
 use meridian_evaluation::{Budget, Context, unleash};
 use meridian_flags::formats;
-use meridian_flags::objects::Index;
 use meridian_fuzz::evaluation::flagd::{LOOPS, OPERATORS, flag_set};
 use meridian_fuzz::evaluation::{self, NEIGHBOUR};
 use meridian_model::Format;
@@ -66,7 +65,7 @@ fn variant(document: &[u8], context: &Value, mut budget: Budget) -> Result<Strin
 }
 
 fn try_user(format: Format, document: &[u8], id: &str, user: &Value) -> String {
-    let index = Index::new(format, document.to_vec().into()).unwrap();
+    let index = formats::index(format, document.to_vec().into()).unwrap();
     let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
     trial::try_user(&index, id, user.as_object().unwrap(), &surroundings).unwrap().to_string()
 }

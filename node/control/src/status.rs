@@ -1,7 +1,7 @@
 //! Maps the errors of changes to gRPC statuses. Each match is exhaustive, so that a new variant forces a decision here.
 
 use meridian_api::released_texts;
-use meridian_flags::formats::Finding;
+use meridian_flags::findings::Finding;
 use meridian_model::RequestId;
 use meridian_proto::reason;
 use meridian_replication::{ChangeError, DrillError, Leader, ProposeError, TransferError};

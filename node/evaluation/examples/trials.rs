@@ -9,8 +9,10 @@ use std::time::UNIX_EPOCH;
 
 use meridian_evaluation::Context;
 use meridian_evaluation::trial::{Outcome, Subject, Surroundings};
-use meridian_flags::objects::{Change, Index, edit};
-use meridian_flags::rules::{self, Flag, State, Test};
+use meridian_flags::edits::{Change, edit};
+use meridian_flags::objects::Index;
+use meridian_flags::rule_model::{Flag, State, Test};
+use meridian_flags::{formats, rules};
 use meridian_model::Format;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -44,7 +46,7 @@ fn main() -> Result<(), Box<dyn Error>> {
         Job::Abilities { format } => json!(rules::abilities(known(&format)?)),
         Job::Write { format, flags } => serde_json::from_slice(write(known(&format)?, flags)?.document())?,
         Job::Try { format, document, ids, users, id_lists } => {
-            let index = Index::new(known(&format)?, document.into())?;
+            let index = formats::index(known(&format)?, document.into())?;
             ids.iter().map(|id| try_users(&index, id, &users, &id_lists)).collect::<Result<_, _>>()?
         }
     };
@@ -52,7 +54,7 @@ fn main() -> Result<(), Box<dyn Error>> {
 }
 
 fn write(format: Format, flags: Vec<Flag>) -> Result<Index, Box<dyn Error>> {
-    let mut index = Index::empty(format);
+    let mut index = formats::empty_index(format);
     let mut ids = BTreeMap::<String, String>::new();
     for mut flag in flags {
         flag.id = rules::blank(&index, &flag.name, flag.kind, flag.value_type)?.id;
@@ -64,7 +66,7 @@ fn write(format: Format, flags: Vec<Flag>) -> Result<Index, Box<dyn Error>> {
         }
         let put = Change::Put(rules::write(&index, &flag, &flag.name)?);
         for change in [put].into_iter().chain((flag.state == State::Off).then_some(Change::Switch(false))) {
-            index = Index::new(format, edit(&index, &[(flag.id.as_str().into(), change)])?)?;
+            index = formats::index(format, edit(&index, &[(flag.id.as_str().into(), change)])?)?;
         }
     }
     Ok(index)

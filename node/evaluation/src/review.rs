@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 use std::hash::{DefaultHasher, Hash, Hasher as _};
 
-use meridian_flags::formats::path::Path;
+use meridian_flags::json::path::Path;
 use meridian_flags::objects::{Id, REST};
 use meridian_model::Format;
 

@@ -7,7 +7,8 @@ use std::fmt;
 use std::time::{Duration, UNIX_EPOCH};
 
 use meridian_flags::objects::Index;
-use meridian_flags::rules::{self, Flag};
+use meridian_flags::rule_model::Flag;
+use meridian_flags::rules;
 use meridian_model::Shown;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;

@@ -14,9 +14,9 @@ pub use payloads::payloads;
 
 use meridian_model::rollout::Limits;
 
-use crate::formats::json::Node;
-use crate::formats::path::Quoted;
-use crate::formats::{Finding, rule};
+use crate::findings::{Finding, rule};
+use crate::json::Node;
+use crate::json::path::Quoted;
 use crate::objects::{Index, Object, TooManyObjects};
 
 /// Enough to recognize the cause, and short enough for all findings to fit into a refusal.
@@ -213,11 +213,12 @@ mod tests {
     use meridian_model::Format;
 
     use super::*;
+    use crate::formats;
 
     /// The new document always has another layout.
     fn rules(format: Format, old: &Value, new: &Value) -> Vec<&'static str> {
         let [old, new] =
-            [format!("{old}"), format!("{new:#}")].map(|text| Index::new(format, text.into()).unwrap());
+            [format!("{old}"), format!("{new:#}")].map(|text| formats::index(format, text.into()).unwrap());
         objects(&old, &new, &Limits::default()).findings.iter().map(|finding| finding.rule).collect()
     }
 

@@ -7,6 +7,7 @@ use meridian_model::Shown;
 use meridian_model::facts::{Action, ObjectEdit};
 
 use crate::objects::{Index, REST, changed_members, edit_between};
+use crate::rule_model::grammar::is_numbered;
 use crate::rules;
 
 /// Describes an object that differs between the documents. Blocks.
@@ -58,6 +59,6 @@ fn dormant_change(old: &Index, new: &Index, id: &str) -> Option<String> {
 
 /// A segment of Unleash keeps its type, because its name is a number.
 fn name(id: &str) -> String {
-    let name = id.split_once('/').filter(|_| !rules::grammar::is_numbered(id));
+    let name = id.split_once('/').filter(|_| !is_numbered(id));
     Shown(name.map_or(id, |(_, name)| name)).to_string()
 }

@@ -4,22 +4,34 @@
 //!
 //! It has no I/O, clock or randomness. The log applies none of it, so a rule may change without a new state version.
 //!
+//! A module imports only modules below it in this table.
+//!
 //! | module | subject |
 //! |---|---|
-//! | [`formats`] | validation rules, one file per document format |
-//! | [`objects`] | the gates, flags and other objects in a document: their index, and changes of them |
-//! | [`rules`] | the rules of flags in one model for all formats, and their sentences |
-//! | [`description`] | one line about the change of an object |
-//! | [`checks`] | the limits on what one publish changes |
-//! | [`retreat`] | whether a change only moves users toward safe values |
 //! | [`pins`] | what a write does to pins, and what they do to the write |
+//! | [`retreat`] | whether a change only moves users toward safe values |
+//! | [`checks`] | the limits on what one publish changes |
+//! | [`description`] | one line about the change of an object |
+//! | [`edits`] | changes of objects, and the check of their result |
+//! | [`rules`] | reads, writes and copies the rules of flags, and makes their sentences |
+//! | [`stops`] | makes a flag give one value to all users, and takes that back |
+//! | [`formats`] | the descriptor and the validation of each document format |
+//! | [`rule_model`] | one model of rules for all formats |
+//! | [`objects`] | the gates, flags and other objects in a document: their index, values and payloads |
+//! | [`findings`] | what a check reports, and the names of its rules |
+//! | [`json`] | reads and edits JSON as text |
 
 #![forbid(unsafe_code)]
 
 pub mod checks;
 pub mod description;
+pub mod edits;
+pub mod findings;
 pub mod formats;
+pub mod json;
 pub mod objects;
 pub mod pins;
 pub mod retreat;
+pub mod rule_model;
 pub mod rules;
+pub mod stops;

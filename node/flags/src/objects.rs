@@ -1,50 +1,38 @@
 //! The objects in a document, such as gates and flags, and the references between them (ADR 0027).
 //!
-//! The document is the source of truth. An [`Index`] is derived from it, and [`edit`] makes the next document.
-//! Both take time and memory in proportion to the document's length, however often a condition is shared. A
-//! large document takes a core for a noticeable time, so call them where blocking is allowed.
+//! The document is the source of truth, and an [`Index`] is derived from it. That takes time and memory in proportion to
+//! the document's length, however often a condition is shared. A large document takes a core for a noticeable time, so
+//! index it where blocking is allowed.
 
-mod check;
-mod conditions;
 mod counterpart;
-mod edit;
 mod error;
+mod graph;
 mod index;
 pub(crate) mod nested;
 pub(crate) mod outline;
 pub mod payload;
-mod resume;
-mod rewording;
-pub(crate) mod safe_value;
 pub(crate) mod scan;
 mod stamps;
 pub(crate) mod stop;
+pub(crate) mod structure;
 pub(crate) mod switch;
-pub(crate) mod text;
 mod value;
 
 use std::ops::Range;
 
-pub use check::{check, effect};
-pub use edit::{Change, edit, resolve};
 pub use error::{ObjectError, TooManyObjects};
+pub use graph::{Connection, Id, REST, Type};
 pub use index::Index;
 pub use nested::why_no_flag;
-pub use resume::{Resumption, published_in};
-pub use rewording::{Content, Rewording};
-pub use safe_value::removed_safe_values;
-pub use stop::{
-    STOP_RECORD, SafeValue, Stop, abandonment, is_inverted, is_running_experiment, stopped, without_record,
-};
+pub use stop::SafeValue;
 pub(crate) use value::changed_members;
 pub use value::{
-    ObjectValue, changed_ids, changed_values, differs_in_value, differs_only_in_switch, edit_between,
-    has_other_form, short_value, with_change,
+    ObjectValue, changed_ids, changed_values, differs_in_value, edit_between, has_other_form, short_value,
+    with_change,
 };
 
-pub use crate::formats::graph::{Connection, Id, REST, Type};
 use meridian_model::ids::Digest;
-pub use meridian_proto::documents::SAFE_VALUE;
+pub use meridian_proto::documents::{SAFE_VALUE, STOP_RECORD};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Object {
@@ -76,4 +64,18 @@ pub struct Reference {
     pub to: Id,
     /// The JSON path of the field that makes it. Long keys are cut.
     pub path: Box<str>,
+}
+
+/// The id that a name stands for: itself if it `exists`, or else the only `TYPE/NAME` that does.
+pub fn resolve(name: &str, exists: impl Fn(&str) -> bool) -> Result<Id, ObjectError> {
+    if exists(name) {
+        return Ok(name.into());
+    }
+    let mut ids = Vec::from(Type::NAMED.map(|of_type| of_type.id(name)));
+    ids.retain(|id| &**id != REST && exists(id));
+    match &ids[..] {
+        [] => Err(ObjectError::Unknown(name.to_owned())),
+        [id] => Ok(id.clone()),
+        _ => Err(ObjectError::Ambiguous(ids)),
+    }
 }

@@ -10,14 +10,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_model::Format;
 use meridian_model::pin::Pin;
 
-use crate::formats::dialect;
-use crate::formats::json::{Kind, Node};
+use crate::formats::safe_value;
+use crate::json::{Kind, Node};
 use crate::objects::{
-    Connection, Id, Index, Object, SafeValue, Stop, changed_ids, differs_in_value, is_inverted,
-    is_running_experiment, nested, safe_value, switch,
+    Connection, Id, Index, Object, SafeValue, changed_ids, differs_in_value, nested, switch,
 };
+use crate::rule_model::grammar::compact;
 use crate::rules;
-use crate::rules::grammar::compact;
+use crate::stops::{Stop, is_inverted, is_running_experiment};
 
 /// The text that a [`Compass`] compares, because an abort waits for it. Further rules are not classified.
 const MAX_COMPARED_BYTES: usize = 64 << 20;
@@ -148,7 +148,7 @@ impl<'a> Compass<'a> {
             (_, _, Some(gives)) => Some(gives.json) == safe,
             // Users get the flag's default with exceptions, or else the application's default.
             (Some(true), Some(false), None) => {
-                let default = (dialect(new.format()).stop.gives)(Node::of(new.source(after)));
+                let default = (new.structure().stop.gives)(Node::of(new.source(after)));
                 safe.is_some_and(|safe| default.map_or(safe != "true", |default| default.json == safe))
             }
             // No user had the safe value of this on/off flag.

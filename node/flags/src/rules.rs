@@ -1,16 +1,12 @@
-//! One model of the rules of flags and segments, read from and written to each format (ADR 0037).
+//! Reads, writes, copies and describes the rules of flags and segments, in one model for all formats (ADR 0037).
 //!
 //! The document stays the source of truth. [`write`] changes only what differs from what [`read`] gave, so salts, ids
 //! and unknown members stay. What the model cannot express is a custom condition or a custom rule, which keeps its JSON.
 
 mod check;
 mod copy;
-pub(crate) mod countries;
-pub(crate) mod grammar;
-mod operator;
-mod types;
 mod warnings;
-pub(crate) mod words;
+mod words;
 
 use std::cell::LazyCell;
 use std::collections::HashMap;
@@ -20,21 +16,20 @@ use serde::Serialize;
 
 pub use check::{Problem, Refused};
 pub use copy::{Copied, adopt, alike, copy, counterpart, with_booleans_of};
-pub use grammar::Abilities;
-pub use operator::{Operator, Takes};
-pub use types::{Case, Condition, Flag, Kind, Part, Reach, Rule, State, Test, ValueType, Variant};
 pub(crate) use warnings::warnings;
 
-use grammar::{Grammar, Source, Writing};
 use meridian_model::Shown;
 use meridian_model::bounds::max_derived_bytes;
 use meridian_model::document::Format;
 use words::Words;
 
-use crate::formats::dialect;
-use crate::formats::json::Node;
-use crate::objects::text::Layout;
-use crate::objects::{Index, SAFE_VALUE, Type, stop, without_record};
+use crate::formats::{dialect, stopping};
+use crate::json::Node;
+use crate::json::text::Layout;
+use crate::objects::{Index, SAFE_VALUE, Type, stop};
+use crate::rule_model::grammar::{self, Grammar, Source, Writing};
+use crate::rule_model::{Abilities, Condition, Flag, Kind, Reach, Rule, State, Test, ValueType, countries};
+use crate::stops::{self, without_record};
 
 /// The shared conditions that [`brief`] reads for one object. Thousands of objects may share a long one.
 const MAX_BRIEF_SHARED_BYTES: usize = 8 << 10;
@@ -135,7 +130,7 @@ pub fn blank(index: &Index, name: &str, kind: Kind, value_type: ValueType) -> Re
     Ok(flag)
 }
 
-/// The JSON for [`Change::Put`](crate::objects::Change::Put), which adds the object if `index` lacks it. The switch
+/// The JSON for [`Change::Put`](crate::edits::Change::Put), which adds the object if `index` lacks it. The switch
 /// and the stop stay as `index` has them. New salts and ids derive from `seed`.
 pub fn write(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused> {
     let written = write_rules(index, flag, seed)?;
@@ -191,7 +186,7 @@ fn write_rules(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused>
     let written = (grammar.write)(&writing);
     Ok(match Type::split(&flag.id).filter(|_| own != text) {
         Some((of_type, _)) => {
-            stop::as_in(of_type, Node::of(&text), Node::of(&written), Layout::default()).into()
+            stops::as_in(of_type, Node::of(&text), Node::of(&written), Layout::default()).into()
         }
         None => written.into(),
     })
@@ -244,7 +239,7 @@ fn parse(index: &Index, id: &str, text: &str, shared_bytes: usize) -> Option<Fla
     flag.targets = index.targets(id).map(str::to_owned).collect();
     flag.safe_value = source.member(SAFE_VALUE).map(|stored| grammar::compact(stored.text()));
     grammar::number_rules(&mut flag.rules);
-    let stopping = stop::stopping(of_type).filter(|_| own != text);
+    let stopping = stopping(of_type).filter(|_| own != text);
     if let Some(value) = stopping.and_then(|stopping| (stopping.gives)(Node::of(text))) {
         flag.state = State::Stopped;
         flag.rules.iter_mut().for_each(|rule| rule.applies_while_off = false);

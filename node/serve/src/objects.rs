@@ -12,6 +12,7 @@ pub mod words;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_flags::formats;
 use meridian_flags::objects::{Id, Index, ObjectError, TooManyObjects};
 use meridian_model::facts::ChangedIds;
 use meridian_model::{Digest, Document, Format, Release};
@@ -182,7 +183,7 @@ impl Objects {
         let started = Instant::now();
         let index = match similar {
             Some(similar) => similar.edited(plain),
-            None => Index::new(format, plain),
+            None => formats::index(format, plain),
         };
         self.0.index_seconds.observe(started.elapsed().as_secs_f64());
         index.map(Arc::new)

@@ -8,7 +8,7 @@ use std::fmt::Write as _;
 
 use axum::Router;
 use clap::{Arg, ArgAction, Command};
-use meridian_flags::formats;
+use meridian_flags::findings::rule;
 use meridian_model::audit;
 use meridian_ratelimit::Limit;
 
@@ -40,7 +40,7 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
     lines.extend(reason::ALL.iter().map(|name| format!("refusal {name}")));
     lines.extend(Limit::ALL.iter().map(|limit| format!("error info {}", limit.reason())));
     lines.insert(format!("error info {}", reason::STREAM_AGE));
-    lines.extend(formats::rule::ALL.iter().map(|name| format!("finding {name}")));
+    lines.extend(rule::ALL.iter().map(|name| format!("finding {name}")));
     lines.extend(audit::action::ALL.iter().map(|name| format!("audit {name}")));
     lines.extend(meridian_ctl::error_codes().map(|(name, exit)| format!("exit {exit} {name}")));
     lines

@@ -3,7 +3,8 @@
 use fastrand::Rng;
 use meridian_evaluation::trial::{Subject, Surroundings};
 use meridian_flags::objects::Index;
-use meridian_flags::rules::{self, Flag, Kind, Operator, Rule, Test, ValueType, Variant};
+use meridian_flags::rule_model::{Flag, Kind, Operator, Rule, Test, ValueType, Variant};
+use meridian_flags::{formats, rules};
 use meridian_model::Format;
 use serde_json::{Value, json};
 
@@ -17,7 +18,7 @@ const FLAGS_OF_EACH_FORMAT: usize = 20;
 const GROUPS: [&str; 4] = ["staff", "beta", "blocked", "customer"];
 
 fn index(at: &Fixture, format: Format) -> Index {
-    Index::new(format, at.run("get ENV").ok().into()).unwrap()
+    formats::index(format, at.run("get ENV").ok().into()).unwrap()
 }
 
 /// What each user gets from Meridian's own evaluator.
@@ -49,7 +50,7 @@ fn generate(random: &mut Rng, format: Format, name: &str) -> Generated {
         (Format::Statsig, 0) => (ValueType::Json, [json!({"size": 1}), json!({"size": 2})]),
         _ => (ValueType::Boolean, [json!(false), json!(true)]),
     };
-    let mut flag = rules::blank(&Index::empty(format), name, Kind::Flag, value_type).unwrap();
+    let mut flag = rules::blank(&formats::empty_index(format), name, Kind::Flag, value_type).unwrap();
     let variant = |name: &str, value: &Value| Variant { name: name.to_owned(), value: value.to_string() };
     if value_type != ValueType::Boolean {
         flag.variants = vec![variant("on", &new), variant("off", &old)];
@@ -128,7 +129,7 @@ fn ramp_for_everyone_else_refuses_or_serves_what_it_says() {
             .map(|number| generate(&mut random, format, &format!("f{number}")))
             .collect();
         let object = |Generated { flag, .. }: &Generated| {
-            let json = rules::write(&Index::empty(format), flag, "salt").unwrap();
+            let json = rules::write(&formats::empty_index(format), flag, "salt").unwrap();
             (flag.id.clone(), serde_json::from_slice::<Value>(&json).unwrap())
         };
         at.admin

@@ -4,14 +4,15 @@ mod properties;
 mod random;
 mod slow_walk;
 
-use meridian_flags::formats::Options;
-use meridian_flags::objects::{Change, Index, ObjectError, TooManyObjects, check, edit, effect};
+use meridian_flags::edits::{Change, check, edit, effect};
+use meridian_flags::formats::{self, Options};
+use meridian_flags::objects::{ObjectError, TooManyObjects};
 use meridian_model::Format;
 use meridian_model::bounds::{MAX_OBJECTS, MAX_REFERENCES};
 use serde_json::{Value, json};
 
 fn apply(format: Format, document: &str, id: &str, change: Change) -> Result<String, ObjectError> {
-    let (old, changes) = (Index::new(format, document.to_owned().into())?, [(id.into(), change)]);
+    let (old, changes) = (formats::index(format, document.to_owned().into())?, [(id.into(), change)]);
     let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
     let (new, _) = check(&old, &changes, edit(&old, &changes)?, options)?;
     Ok(String::from_utf8(new.document().to_vec()).unwrap())
@@ -66,7 +67,7 @@ fn rest_holds_other_members_and_overlong_ids() {
     assert_eq!(merge(r#"{"a":null,"c":3}"#).unwrap(), r#"{"flags":{},"b":2,"c":3}"#);
     assert!(matches!(merge(r#"{"flags":{}}"#), Err(ObjectError::Impossible { .. })));
     let long = json!({"flags": {"x".repeat(1_020): {"targeting": {"$ref": "e"}}}});
-    let index = Index::new(Format::Flagd, long.to_string().into()).unwrap();
+    let index = formats::index(Format::Flagd, long.to_string().into()).unwrap();
     assert_eq!((index.objects().len(), index.references_from("rest").len()), (0, 1));
 }
 
@@ -85,7 +86,7 @@ fn document_past_a_bound_has_no_index() {
     for (format, document) in
         [(Format::Json, entries), (Format::Flagd, long_paths), (Format::Statsig, overrides)]
     {
-        assert_eq!(Index::new(format, document.to_string().into()).err(), Some(TooManyObjects));
+        assert_eq!(formats::index(format, document.to_string().into()).err(), Some(TooManyObjects));
     }
 }
 
@@ -105,7 +106,7 @@ fn overrides_and_lists_of_gates_keep_their_objects() {
         );
     }
     let [on, off] = ["true", "false"]
-        .map(|state| Index::new(Format::Statsig, project.replace("true", state).into()).unwrap());
+        .map(|state| formats::index(Format::Statsig, project.replace("true", state).into()).unwrap());
     assert_eq!(
         effect(&on, &off, "gate/a"),
         "all users get false, except where an override gives them gate/b"

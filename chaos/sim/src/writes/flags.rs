@@ -3,7 +3,8 @@
 use anyhow::Result;
 use meridian_chaos::random::Random;
 use meridian_evaluation::trial::{Surroundings, try_user};
-use meridian_flags::objects::{Index, Type};
+use meridian_flags::formats;
+use meridian_flags::objects::Type;
 use meridian_model::Format;
 use serde_json::{Map, Value, json};
 
@@ -90,7 +91,7 @@ pub(super) fn evaluate(format: Format, document: &[u8], name: &str) -> Result<Ve
         let entry = &serde_json::from_slice::<Value>(document)?[name];
         return Ok(vec![entry.as_bool().or(entry["enabled"].as_bool())]);
     }
-    let index = Index::new(format, document.to_vec().into())?;
+    let index = formats::index(format, document.to_vec().into())?;
     let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
     let value = |country: &str| {
         let user = Map::from_iter([("id".to_owned(), json!("u1")), ("country".to_owned(), json!(country))]);

@@ -17,7 +17,7 @@ use meridian_client::proto::admin::{ObjectChange, object_change};
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self as v2, Effect};
 use meridian_evaluation::trial::{Surroundings, try_user};
-use meridian_flags::objects::Index;
+use meridian_flags::formats;
 use meridian_model::Format;
 use meridian_model::bounds::MAX_QUEUED_CHANGES;
 use serde_json::{Map, Value, json};
@@ -357,7 +357,7 @@ impl Run {
     }
 
     fn exposed(&mut self, document: &[u8]) -> Result<Exposed> {
-        let index = Index::new(self.format, document.to_vec().into())?;
+        let index = formats::index(self.format, document.to_vec().into())?;
         let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
         let mut exposed = Exposed::new();
         for flag in FLAGS {

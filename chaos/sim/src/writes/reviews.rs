@@ -4,7 +4,7 @@ use anyhow::{Result, ensure};
 use meridian::objects::words;
 use meridian_client::Config;
 use meridian_client::proto::admin_v2::WriteResponse;
-use meridian_flags::objects::Index;
+use meridian_flags::formats;
 use meridian_model::Format;
 
 /// `before` and `after` are what the regions serve, in the order of the stages. A rollout has reached the first region.
@@ -14,7 +14,7 @@ pub(super) fn check(
     before: &[Config],
     after: &[Config],
 ) -> Result<()> {
-    let index = |config: &Config| Index::new(format, config.document.clone());
+    let index = |config: &Config| formats::index(format, config.document.clone());
     for (stage, (old, new)) in (1..).zip(before.iter().zip(after)) {
         let is_reached = old.release.version == before[0].release.version;
         for (changed, said) in review.changed.iter().zip(&review.consequences) {

@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use meridian_flags::objects::{Index, without_record};
+use meridian_flags::objects::Index;
+use meridian_flags::stops::without_record;
 use meridian_model::pin::PinMode;
 use meridian_model::published::Published;
 use meridian_model::{Document, EnvironmentRef, Release, Version};

@@ -1,7 +1,7 @@
 //! Translates the released calls that write. Their answers keep the warnings and the metadata that old clients read.
 
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats::change::{self, Accepted};
-use meridian_flags::formats::{Finding, rule};
 use meridian_flags::pins::PinHit;
 use meridian_model::id_list::{IdHashes, IdListError};
 use meridian_model::pin::Cause;

@@ -17,7 +17,7 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{MethodFilter, MethodRouter, on};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_api::views::FindingView;
-use meridian_flags::formats::rule;
+use meridian_flags::findings::rule;
 use meridian_model::Role;
 use meridian_proto::admin::Finding;
 use meridian_proto::formats::without_byte_order_mark;

@@ -10,7 +10,7 @@ use axum::response::Response;
 use axum::routing::MethodFilter;
 use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views;
-use meridian_flags::formats::rule;
+use meridian_flags::findings::rule;
 use meridian_model::Role;
 use meridian_proto::admin::change_rollout_request::Action;
 use meridian_proto::admin::finding::Severity;

@@ -1,6 +1,6 @@
 //! Maps the errors of writes to gRPC statuses.
 
-use meridian_flags::formats::{Finding, rule};
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::pins::PinHit;
 use meridian_model::pin::Cause;
 use meridian_proto::reason;

@@ -3,8 +3,8 @@
 use std::collections::BTreeSet;
 
 use meridian_flags::checks::{self, Comparison};
+use meridian_flags::findings::{Finding, Severity, rule};
 use meridian_flags::formats::change::{self, Content};
-use meridian_flags::formats::{Finding, Severity, rule};
 use meridian_flags::objects::TooManyObjects;
 use meridian_model::rollout::Limits;
 use meridian_model::{Document, EnvironmentRef, Release};

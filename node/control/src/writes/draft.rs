@@ -6,8 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use meridian_flags::description::describe;
-use meridian_flags::formats::{Finding, Options};
-use meridian_flags::objects::{self, Change, Id, Index, ObjectError, edit_between};
+use meridian_flags::edits::{self, Change};
+use meridian_flags::findings::Finding;
+use meridian_flags::formats::Options;
+use meridian_flags::objects::{Id, Index, ObjectError, edit_between};
 use meridian_flags::pins::{Layer, Layered};
 use meridian_model::published::Published;
 use meridian_model::{Document, Shown};
@@ -78,7 +80,7 @@ impl Draft {
             else {
                 continue;
             };
-            changed.push(Changed { id: id.to_string(), effect: objects::effect(old, new, id) });
+            changed.push(Changed { id: id.to_string(), effect: edits::effect(old, new, id) });
             positions.push(position);
             let has_time = diff.is_empty() || Instant::now() < deadline;
             match (left_out == 0 && has_time).then(|| unified(old, new, id, deadline)) {

@@ -1,6 +1,6 @@
 //! Why a write was not made, or why its outcome is unknown.
 
-use meridian_flags::formats::Finding;
+use meridian_flags::findings::Finding;
 use meridian_flags::objects::{Id, ObjectError, REST};
 use meridian_flags::pins::PinHit;
 use meridian_model::pin::{Pin, Pinned};

@@ -6,8 +6,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_evaluation::Review;
-use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{Change, Content, Id, ObjectError, Rewording};
+use meridian_flags::edits::{Change, Content, Rewording};
+use meridian_flags::findings::{Finding, rule};
+use meridian_flags::objects::{Id, ObjectError};
 use meridian_model::Document;
 use meridian_serve::reads::access::Access;
 use meridian_serve::reviews::{Pending, has_readers};

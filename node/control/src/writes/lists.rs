@@ -1,6 +1,6 @@
 //! Prepares the change of an ID list. A list is not staged, and has no releases.
 
-use meridian_flags::formats::rule;
+use meridian_flags::findings::rule;
 use meridian_flags::objects::Type;
 use meridian_model::Mutation;
 use meridian_model::facts::Origin;

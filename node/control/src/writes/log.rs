@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::formats::{Finding, rule};
+use meridian_flags::findings::{Finding, rule};
 use meridian_model::command::Amendment;
 use meridian_model::facts::Facts;
 use meridian_model::state::Directory;

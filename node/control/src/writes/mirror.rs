@@ -8,8 +8,8 @@ mod list;
 mod syncs;
 mod take_back;
 
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::formats::{Finding, rule};
 use meridian_flags::objects::Id;
 use meridian_model::facts::Origin;
 use meridian_model::mirror::{Mirror, Source};

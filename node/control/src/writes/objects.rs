@@ -11,7 +11,7 @@ mod resumes;
 pub(super) mod stops;
 mod undo;
 
-use meridian_flags::formats::Finding;
+use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::{Content, emptied};
 use meridian_model::pin::names;
 use meridian_model::queue::ObjectChange;

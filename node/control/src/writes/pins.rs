@@ -8,7 +8,7 @@ pub(super) mod warnings;
 use std::collections::BTreeMap;
 use std::time::{Duration, Instant};
 
-use meridian_flags::formats::Finding;
+use meridian_flags::findings::Finding;
 use meridian_flags::objects::{Id, REST};
 use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};

@@ -1,6 +1,6 @@
 //! Prepares the publish of a whole document.
 
-use meridian_flags::formats::{Finding, rule};
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, changed_ids, with_change};
 use meridian_model::facts::Origin;
 use meridian_model::pin::Cause;

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::formats::Finding;
+use meridian_flags::findings::Finding;
 use meridian_flags::objects::Id;
 use meridian_flags::pins::PinHit;
 use meridian_model::pin::Pin;

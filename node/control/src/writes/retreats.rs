@@ -2,7 +2,8 @@
 
 use std::sync::Arc;
 
-use meridian_flags::objects::{Change, Index, ObjectError, SAFE_VALUE};
+use meridian_flags::edits::Change;
+use meridian_flags::objects::{Index, ObjectError, SAFE_VALUE};
 use meridian_flags::retreat::{Compass, known_safe_value, may_launch_another};
 use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::ObjectChange;

@@ -2,8 +2,9 @@
 
 use std::collections::HashSet;
 
-use meridian_flags::formats::Finding;
-use meridian_flags::objects::{SAFE_VALUE, removed_safe_values};
+use meridian_flags::findings::Finding;
+use meridian_flags::objects::SAFE_VALUE;
+use meridian_flags::stops::removed_safe_values;
 use meridian_model::{Digest, Document};
 use meridian_replication::platform::offload;
 use parking_lot::Mutex;

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use meridian_flags::formats::{Finding, max_document_bytes, rule};
+use meridian_flags::findings::{Finding, rule};
+use meridian_flags::formats::max_document_bytes;
 use meridian_model::bounds::{
     MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, MAX_STORED_BYTES, SWITCH_ROOM_BYTES,
 };

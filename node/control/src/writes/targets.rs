@@ -2,7 +2,8 @@
 
 use std::collections::BTreeSet;
 
-use meridian_flags::formats::Finding;
+use meridian_flags::findings::Finding;
+use meridian_flags::formats;
 use meridian_flags::objects::{Index, payload};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Format, Targets};
@@ -17,7 +18,7 @@ const MAX_UNASKED_BYTES: usize = 16 << 10;
 
 pub(super) fn reviews_targets(write: &Write, directory: &Directory, format: Format, document: &[u8]) -> bool {
     let has_time = write.options.mode != Mode::Commit || document.len() <= MAX_UNASKED_BYTES;
-    has_bound_keys(write, directory) || has_time && payload::may_name_targets(format, document)
+    has_bound_keys(write, directory) || has_time && formats::may_name_targets(format, document)
 }
 
 pub(super) fn has_bound_keys(write: &Write, directory: &Directory) -> bool {

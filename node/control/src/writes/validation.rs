@@ -5,8 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::Content;
-use meridian_flags::formats::{self, Finding, Options};
+use meridian_flags::formats::{self, Options};
 use meridian_model::id_list::IdListName;
 use meridian_model::state::Directory;
 use meridian_model::{Document, Format, Name};

@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeMap, HashMap};
 
-use meridian_flags::formats::path::Quoted;
+use meridian_flags::json::path::Quoted;
 use serde_json::Value;
 use serde_json::value::RawValue;
 

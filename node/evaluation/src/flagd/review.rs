@@ -4,7 +4,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::formats::path::{Path, Quoted};
+use meridian_flags::json::path::{Path, Quoted};
 use meridian_flags::objects::Type;
 use serde_json::Value;
 

@@ -1,7 +1,7 @@
 //! Tries a user on a flag or an evaluator. The answer is that of the whole targeting, and its parts explain it.
 
 use meridian_flags::objects::{Index, Object, Type};
-use meridian_flags::rules::{self, State, Test};
+use meridian_flags::rule_model::{self, State, Test};
 use serde_json::{Value, json};
 
 use super::operators::Hashing;
@@ -41,7 +41,7 @@ impl Chain {
     pub(crate) fn new(
         index: &Index,
         object: &Object,
-        model: &rules::Flag,
+        model: &rule_model::Flag,
         attributes: &mut Attributes,
     ) -> Result<Self, Unreadable> {
         let set = Set::read(index.document())?;
@@ -158,7 +158,7 @@ impl Judge for Chain {
 }
 
 impl Link {
-    fn new(rule: &rules::Rule, scope: &mut Scope<'_>) -> Result<Self, Unknown> {
+    fn new(rule: &rule_model::Rule, scope: &mut Scope<'_>) -> Result<Self, Unknown> {
         let read = |source: &str| serde_json::from_str(source).map_err(|_| Unknown::too_costly());
         let mut conditions = Vec::new();
         for condition in &rule.conditions {

@@ -1,6 +1,6 @@
 //! Finds the flags that browsers and phones may not get.
 
-use meridian_flags::formats::path::Path;
+use meridian_flags::json::path::Path;
 
 use super::condition::Test;
 use super::flaw::Flaw;

@@ -5,7 +5,7 @@
 use std::collections::HashMap;
 
 use meridian_flags::objects::{Index, Object, Type};
-use meridian_flags::rules::Flag;
+use meridian_flags::rule_model::Flag;
 use serde_json::{Map, Value};
 
 use super::condition::{Check, Comparison, Source, Test};

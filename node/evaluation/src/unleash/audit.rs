@@ -4,7 +4,7 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
-use meridian_flags::formats::path::Quoted;
+use meridian_flags::json::path::Quoted;
 
 use super::document::{Needs, Used};
 use super::flaw::Flaw;

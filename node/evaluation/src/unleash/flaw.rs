@@ -1,7 +1,7 @@
 //! Says why a part of a feature does not compile, and how to mend it.
 
-use meridian_flags::formats::path::Quoted;
 use meridian_flags::formats::{meant, unleash_operators};
+use meridian_flags::json::path::Quoted;
 use unleash_types::client_features::{Constraint, Operator, Strategy};
 
 use super::test::{MAX_VALUES, takes_values};

@@ -1,12 +1,12 @@
 //! What a trial says, and where it says that it cannot tell. `node/tests/sdk/agreement.py` compares it with real SDKs.
 
 use meridian_evaluation::trial::{Applies, Kind, Outcome, Surroundings, Trial, TrialError, try_user};
-use meridian_flags::objects::Index;
+use meridian_flags::formats;
 use meridian_model::Format;
 use serde_json::{Map, Value, json};
 
 fn attempt(format: Format, document: &Value, id: &str, user: &Value) -> Result<Trial, TrialError> {
-    let index = Index::new(format, document.to_string().into()).unwrap();
+    let index = formats::index(format, document.to_string().into()).unwrap();
     // The entry is that of the id `ann`.
     let id_list = |name: &str, entry: &str| (name == "testers").then_some(entry == "SZFeDX1L");
     let surroundings = Surroundings { now_ms: 1_800_000_000_000, id_list: &id_list };

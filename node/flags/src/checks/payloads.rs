@@ -11,9 +11,9 @@ use meridian_model::Shown;
 use meridian_model::rollout::Limits;
 
 use super::{Tally, edits, growth_percent, is_counted};
-use crate::formats::{Finding, rule};
+use crate::findings::{Finding, rule};
+use crate::json::text::compact_bytes;
 use crate::objects::payload::Selection;
-use crate::objects::text::compact_bytes;
 use crate::objects::{Index, Object, REST};
 
 /// Returns at most one finding for each rule. It names the first target, and counts the others.
@@ -151,11 +151,11 @@ mod tests {
     use meridian_model::{Format, Targets};
 
     use super::*;
-    use crate::checks;
+    use crate::{checks, formats};
 
     /// The new document always has another layout.
     fn indexes(format: Format, old: &Value, new: &Value) -> [Index; 2] {
-        [format!("{old}"), format!("{new:#}")].map(|text| Index::new(format, text.into()).unwrap())
+        [format!("{old}"), format!("{new:#}")].map(|text| formats::index(format, text.into()).unwrap())
     }
 
     fn found([old, new]: &[Index; 2], bound: &[&str]) -> Vec<String> {
@@ -259,7 +259,7 @@ mod tests {
     fn payloads_skip_targets_that_the_change_does_not_reach() {
         let new = flags(|n, flag| flag["state"] = json!(if n == 12 { "DISABLED" } else { "ENABLED" }));
         let [old, new] =
-            [flags(|_, _| {}), new].map(|set| Index::new(Format::Flagd, set.to_string().into()).unwrap());
+            [flags(|_, _| {}), new].map(|set| formats::index(Format::Flagd, set.to_string().into()).unwrap());
         let bound = ["backend", "ios", "web"].map(str::to_owned).into();
         assert_eq!(reached(&old, &new, &bound), ["ios"]);
     }

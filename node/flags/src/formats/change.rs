@@ -4,9 +4,9 @@ use meridian_model::document::Format;
 use meridian_model::ids::Version;
 use meridian_proto::formats::without_byte_order_mark;
 
-use super::graph::Type;
-use super::json::{Kind, Node};
-use super::{Finding, Severity, rule};
+use crate::findings::{Finding, Severity, rule};
+use crate::json::{Kind, Node};
+use crate::objects::Type;
 
 mod types;
 

@@ -21,14 +21,26 @@ use expression::Expression;
 use meridian_model::document::Format;
 
 use super::dialect::{Dialect, TopLevel};
-use super::graph::Type;
-use super::json::{Kind, Members, Node, find};
-use super::path::{Path, Quoted};
 use super::shape::{ANY, Field, OBJECT, Rules, SCALAR, STRING, Shape, optional, required};
-use super::{Findings, MAX_PORTABLE_LEVELS, rule, slips};
-use crate::objects::{SAFE_VALUE, STOP_RECORD};
+use super::{Findings, MAX_PORTABLE_LEVELS, slips};
+use crate::findings::rule;
+use crate::json::path::{Path, Quoted};
+use crate::json::{Kind, Members, Node, find};
+use crate::objects::structure::Structure;
+use crate::objects::{SAFE_VALUE, STOP_RECORD, Type};
 
 pub(super) static DIALECT: Dialect = Dialect {
+    structure: Structure {
+        format: Format::Flagd,
+        scan: objects::scan,
+        // Only a list of flags has it.
+        volatile: |of_type| if of_type == Type::Flag { &["key"] } else { &[] },
+        order: None,
+        conditions: None,
+        stop: &stop::STOPPING,
+        target_hint: "name it in `metadata.flagSetId`",
+        payload: objects::payload,
+    },
     title: "a flagd flag set",
     empty: r#"{"flags":{}}"#,
     envelope_bytes: 0,
@@ -40,22 +52,14 @@ pub(super) static DIALECT: Dialect = Dialect {
         is_object: is_flag,
         maps: "\"flags\"",
     }),
-    scan: objects::scan,
-    // Only a list of flags has it.
-    volatile: |of_type| if of_type == Type::Flag { &["key"] } else { &[] },
-    order: None,
-    conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| {
         if is_on { "its rules apply" } else { "each application gets its own default" }.to_owned()
     },
-    stop: &stop::STOPPING,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     typed_values: Some(&["flags", "*", "variants"]),
     may_name_targets: |document| document.contains("flagSetId"),
-    target_hint: "name it in `metadata.flagSetId`",
-    payload: objects::payload,
     rules: Some(&rules::GRAMMAR),
 };
 

@@ -1,6 +1,6 @@
 //! Names what a file is when it is not JSON, because a parser reports only where it stopped.
 
-use super::json::MAX_LEVELS;
+use super::syntax::MAX_LEVELS;
 
 /// The document as text, or what it is instead.
 pub(super) fn text(document: &[u8]) -> Result<&str, String> {

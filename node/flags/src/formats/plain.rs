@@ -1,40 +1,46 @@
 //! Plain JSON. Each top-level member is an object. Its switch is `enabled` in it, or its own `true` or `false`.
 
-use super::dialect::{Dialect, Stopping, Targets};
-use super::graph::Type;
-use super::json::{Kind, Members, Node};
-use super::path::{Path, Quoted};
+use meridian_model::document::Format;
+
+use super::Findings;
+use super::dialect::Dialect;
 use super::slips::resembles;
-use super::{Findings, rule};
-use crate::objects::TooManyObjects;
+use crate::findings::rule;
+use crate::json::path::{Path, Quoted};
+use crate::json::{Kind, Members, Node};
 use crate::objects::scan::{Extras, Scan};
-use crate::objects::stop::{Forcing, SafeValue};
+use crate::objects::stop::{Forcing, SafeValue, Stopping, Targets};
+use crate::objects::structure::Structure;
 use crate::objects::switch::{self, Position};
+use crate::objects::{TooManyObjects, Type};
 
 pub(super) static DIALECT: Dialect = Dialect {
+    structure: Structure {
+        format: Format::Json,
+        scan,
+        volatile: |_| &[],
+        order: None,
+        conditions: None,
+        stop: &STOPPING,
+        target_hint: "plain JSON has no targets",
+        // `rest` stays out too, because that may be the whole document.
+        payload: |_, _| "{}".to_owned(),
+    },
     title: "plain JSON",
     empty: "{}",
     envelope_bytes: 0,
     check: check_switches,
     expands: false,
     top_level: None,
-    scan,
-    volatile: |_| &[],
-    order: None,
-    conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |index, entry, is_on| match Node::of(index.source(entry)).kind() {
         Kind::Bool => format!("applications read {is_on}"),
         _ => format!("applications read \"{SWITCH}\": {is_on}"),
     },
-    stop: &STOPPING,
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     typed_values: Some(&[]),
     may_name_targets: |_| false,
-    target_hint: "plain JSON has no targets",
-    // `rest` stays out too, because that may be the whole document.
-    payload: |_, _| "{}".to_owned(),
     rules: None,
 };
 

@@ -2,10 +2,11 @@
 
 use std::fmt;
 
-use super::json::{Kind, Members, Node};
-use super::path::{Path, Quoted};
+use super::Findings;
 use super::slips::{meant, resembles};
-use super::{Findings, rule};
+use crate::findings::rule;
+use crate::json::path::{Path, Quoted};
+use crate::json::{Kind, Members, Node};
 
 /// The schema of a value.
 #[derive(Clone, Copy)]

@@ -4,12 +4,11 @@
 
 use meridian_model::document::Format;
 
-use super::Findings;
-use super::dialect;
 use super::dialect::TopLevel;
-use super::json::{Members, Node};
-use super::path::{Path, Quoted};
 use super::shape::Rules;
+use super::{Findings, dialect};
+use crate::json::path::{Path, Quoted};
+use crate::json::{Members, Node};
 
 /// In a shorter name, one wrong letter often makes another word.
 const MIN_LETTERS_FOR_TYPO: usize = 5;

@@ -15,13 +15,15 @@ mod stop;
 
 use meridian_model::document::Format;
 
-use super::dialect::{Dialect, SharedConditions, TopLevel};
-use super::json::{Kind, Members, Node, find};
-use super::path::Path;
+use super::dialect::{Dialect, TopLevel};
 use super::shape::{
     ANY, BOOL, Field, Form, I64, NUMBER, OBJECT, Rules, STRING, STRINGS, Shape, U32, U64, optional, required,
 };
-use super::{Findings, rule, slips};
+use super::{Findings, slips};
+use crate::findings::rule;
+use crate::json::path::Path;
+use crate::json::{Kind, Members, Node, find};
+use crate::objects::structure::{SharedConditions, Structure};
 use crate::objects::{SAFE_VALUE, STOP_RECORD};
 
 /// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
@@ -29,6 +31,17 @@ use crate::objects::{SAFE_VALUE, STOP_RECORD};
 pub const STATSIG_ENVELOPE_BYTES: usize = 128;
 
 pub(super) static DIALECT: Dialect = Dialect {
+    structure: Structure {
+        format: Format::Statsig,
+        scan: objects::scan,
+        // Each download from Statsig has new ones.
+        volatile: |_| &["time", "checksum"],
+        order: Some(&["time"]),
+        conditions: Some(SharedConditions { map: project::CONDITIONS, places: objects::condition_places }),
+        stop: &stop::STOPPING,
+        target_hint: "name it in `targetAppIDs`",
+        payload: payload::payload,
+    },
     title: "a Statsig project",
     empty: r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#,
     envelope_bytes: STATSIG_ENVELOPE_BYTES,
@@ -40,20 +53,12 @@ pub(super) static DIALECT: Dialect = Dialect {
         is_object: is_spec,
         maps: "the maps such as \"feature_gates\"",
     }),
-    scan: objects::scan,
-    // Each download from Statsig has new ones.
-    volatile: |_| &["time", "checksum"],
-    order: Some(&["time"]),
-    conditions: Some(SharedConditions { map: project::CONDITIONS, places: objects::condition_places }),
     leftovers: objects::left_overrides,
     effect: objects::effect,
-    stop: &stop::STOPPING,
     fails_while_off: |index, gate| objects::default_value(index, gate) == "false",
     reports_missing_names: true,
     typed_values: Some(&["*", "*", "defaultValue"]),
     may_name_targets: payload::may_name_targets,
-    target_hint: "name it in `targetAppIDs`",
-    payload: payload::payload,
     rules: Some(&rules::GRAMMAR),
 };
 

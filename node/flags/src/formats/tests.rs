@@ -4,7 +4,7 @@
 use proptest::prelude::*;
 use serde_json::{Map, Value};
 
-use super::findings::MAX_CAUSES_PER_RULE;
+use super::collector::MAX_CAUSES_PER_RULE;
 use super::*;
 
 mod documents;

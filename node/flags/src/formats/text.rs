@@ -1,15 +1,19 @@
 //! Any UTF-8 file. Only its application knows its syntax, so it has no objects (ADR 0061).
 
+use meridian_model::document::Format;
+
 use super::dialect::Dialect;
-use super::path::Path;
-use super::{Findings, not_json, plain, rule};
+use super::{Findings, not_json, plain};
+use crate::findings::rule;
+use crate::json::path::Path;
+use crate::objects::structure::Structure;
 
 /// An index takes a text for one string of plain JSON.
 pub(super) static DIALECT: Dialect = Dialect {
+    structure: Structure { format: Format::Text, conditions: None, ..plain::DIALECT.structure },
     title: "a text file",
     empty: "",
     top_level: None,
-    conditions: None,
     typed_values: None,
     ..plain::DIALECT
 };
@@ -26,8 +30,8 @@ mod tests {
     use meridian_model::Format;
     use proptest::prelude::*;
 
-    use crate::formats::check;
-    use crate::objects::{Index, changed_ids};
+    use crate::formats::{self, check};
+    use crate::objects::changed_ids;
     use crate::retreat::Compass;
 
     #[test]
@@ -50,7 +54,7 @@ mod tests {
         #[test]
         fn text_has_no_objects_and_each_of_its_bytes_counts(old in LIKE_JSON, new in LIKE_JSON) {
             prop_assert!(check(Format::Text, new.as_bytes()).findings().is_empty());
-            let [before, after] = [&old, &new].map(|text| Index::new(Format::Text, text.clone().into()).unwrap());
+            let [before, after] = [&old, &new].map(|text| formats::index(Format::Text, text.clone().into()).unwrap());
             prop_assert!(after.objects().is_empty());
             prop_assert_eq!(changed_ids(&before, &after).is_empty(), old == new);
             prop_assert!(!Compass::new(&[]).is_retreat(&before, &after));

@@ -14,17 +14,28 @@ use std::collections::BTreeMap;
 use meridian_model::document::Format;
 
 use super::dialect::{Dialect, TopLevel};
-use super::graph::Type;
-use super::json::{Members, Node, find};
-use super::path::{Path, Quoted};
 use super::shape::{
     ANY, BOOL, Field, I64, OBJECT, Rules, STRING, STRINGS, Shape, U32, U64, only_in_go, optional, required,
 };
-use super::{Findings, rule, slips};
-use crate::objects::text::name_of;
-use crate::objects::{SAFE_VALUE, STOP_RECORD};
+use super::{Findings, slips};
+use crate::findings::rule;
+use crate::json::path::{Path, Quoted};
+use crate::json::text::name_of;
+use crate::json::{Members, Node, find};
+use crate::objects::structure::Structure;
+use crate::objects::{SAFE_VALUE, STOP_RECORD, Type};
 
 pub(super) static DIALECT: Dialect = Dialect {
+    structure: Structure {
+        format: Format::Unleash,
+        scan: objects::scan,
+        volatile: |of_type| if of_type == Type::Rest { &ABOUT_DOWNLOAD } else { &["lastSeenAt"] },
+        order: Some(&["meta", "revisionId"]),
+        conditions: None,
+        stop: &stop::STOPPING,
+        target_hint: "name it in a feature's `project`",
+        payload: objects::payload,
+    },
     title: "a list of Unleash's features",
     empty: r#"{"version":2,"features":[],"segments":[]}"#,
     envelope_bytes: 0,
@@ -36,19 +47,12 @@ pub(super) static DIALECT: Dialect = Dialect {
         is_object: |members| ["strategies", "constraints"].iter().any(|key| find(members, key).is_some()),
         maps: "\"features\" and \"segments\"",
     }),
-    scan: objects::scan,
-    volatile: |of_type| if of_type == Type::Rest { &ABOUT_DOWNLOAD } else { &["lastSeenAt"] },
-    order: Some(&["meta", "revisionId"]),
-    conditions: None,
     leftovers: |_, _| Vec::new(),
     effect: |_, _, is_on| if is_on { "its strategies apply" } else { "all users get false" }.to_owned(),
-    stop: &stop::STOPPING,
     fails_while_off: |_, _| true,
     reports_missing_names: false,
     typed_values: None,
     may_name_targets: |document| document.contains("\"project\""),
-    target_hint: "name it in a feature's `project`",
-    payload: objects::payload,
     rules: Some(&rules::GRAMMAR),
 };
 

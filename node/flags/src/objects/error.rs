@@ -4,7 +4,7 @@ use meridian_model::Shown;
 use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_OBJECTS, MAX_REFERENCES};
 
 use super::Id;
-use crate::formats::Finding;
+use crate::findings::Finding;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(

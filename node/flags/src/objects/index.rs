@@ -16,15 +16,15 @@ use super::nested::{self, Nested};
 use super::outline::{Outline, Outlined};
 use super::scan::{Condition, Scan, Trace};
 use super::stamps::Stamps;
-use super::text::{Layout, splice};
+use super::structure::Structure;
 use super::{Connection, Id, Object, REST, Reference, TooManyObjects, Type};
-use crate::formats::dialect;
-use crate::formats::json::Node;
+use crate::json::Node;
+use crate::json::text::{Layout, splice};
 
 #[derive(Debug)]
 #[cfg_attr(test, derive(PartialEq))]
 pub struct Index {
-    format: Format,
+    structure: &'static Structure,
     document: Bytes,
     outline: Outline,
     /// Sorted by id.
@@ -39,7 +39,7 @@ pub struct Index {
     references: Vec<Reference>,
     /// Positions in `references`, sorted by `to`.
     incoming: Vec<usize>,
-    pub(super) conditions: HashMap<Box<str>, Condition>,
+    pub(crate) conditions: HashMap<Box<str>, Condition>,
     stamps: Stamps,
     size_bytes: usize,
 }
@@ -47,21 +47,25 @@ pub struct Index {
 impl Index {
     /// Indexes a document that is JSON, or an opaque one. That is all `rest`, with its digest as the value, so that pins and
     /// histories see a change of any byte.
-    pub fn new(format: Format, document: Bytes) -> Result<Self, TooManyObjects> {
-        Self::scan(format, document, None)
+    pub(crate) fn new(structure: &'static Structure, document: Bytes) -> Result<Self, TooManyObjects> {
+        Self::scan(structure, document, None)
     }
 
-    /// Equals [`Self::new`] for another document of this format, and scans only the objects that differ.
+    /// Equals a new index of another document of this format, and scans only the objects that differ.
     pub fn edited(&self, document: Bytes) -> Result<Self, TooManyObjects> {
-        Self::scan(self.format, document, Some(self))
+        Self::scan(self.structure, document, Some(self))
     }
 
-    fn scan(format: Format, document: Bytes, earlier: Option<&Self>) -> Result<Self, TooManyObjects> {
-        let stand_in = format.is_opaque().then(|| format!("\"sha256:{}\"", Digest::of(&document)));
+    fn scan(
+        structure: &'static Structure,
+        document: Bytes,
+        earlier: Option<&Self>,
+    ) -> Result<Self, TooManyObjects> {
+        let stand_in = structure.format.is_opaque().then(|| format!("\"sha256:{}\"", Digest::of(&document)));
         let node = stand_in.as_deref().map_or_else(|| Node::checked(&document), Node::of);
-        let outline = Outline::new(format, node, earlier.map(Self::root));
+        let outline = Outline::new(structure, node, earlier.map(Self::root));
         let Scan { mut objects, mut references, conditions, rest_digest, rest_source, .. } =
-            Scan::new(format, &document, Outlined { node, outline: &outline }, earlier)?;
+            Scan::new(structure, &document, Outlined { node, outline: &outline }, earlier)?;
         objects.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let (objects, traces): (Vec<_>, Vec<_>) = objects.into_iter().unzip();
         references.sort_by(|a, b| a.from.cmp(&b.from));
@@ -95,7 +99,7 @@ impl Index {
             + traces.iter().map(|trace| size_of::<Trace>() + trace.condition_keys.len()).sum::<usize>()
             + texts.map(|bytes| bytes + ENTRY_BYTES).sum::<usize>();
         Ok(Self {
-            format,
+            structure,
             document,
             outline,
             objects,
@@ -111,14 +115,12 @@ impl Index {
         })
     }
 
-    /// The index of a document without objects, from which the first release of an environment is made.
-    pub fn empty(format: Format) -> Self {
-        let document = dialect(format).empty;
-        Self::new(format, (Layout::INDENTED.write(document) + "\n").into()).expect("it has no objects")
+    pub fn format(&self) -> Format {
+        self.structure.format
     }
 
-    pub fn format(&self) -> Format {
-        self.format
+    pub(crate) fn structure(&self) -> &'static Structure {
+        self.structure
     }
 
     pub fn document(&self) -> &Bytes {
@@ -127,7 +129,7 @@ impl Index {
 
     /// The place of a vendor's document among its others, if the document tells it.
     pub fn order(&self) -> Option<u64> {
-        let mut path = dialect(self.format).order?.iter();
+        let mut path = self.structure.order?.iter();
         path.try_fold(Node::of(&self.rest_source), |node, key| node.member(key))?.integer()?.try_into().ok()
     }
 
@@ -160,11 +162,11 @@ impl Index {
         below.map(|nested| &nested.object).filter(move |flag| self.owner(&flag.id).as_deref() == Some(id))
     }
 
-    pub(super) fn nested(&self, id: &str) -> Option<&Nested> {
+    pub(crate) fn nested(&self, id: &str) -> Option<&Nested> {
         nested::get(self, id)
     }
 
-    pub(super) fn all_nested(&self) -> &[Nested] {
+    pub(crate) fn all_nested(&self) -> &[Nested] {
         self.nested.get_or_init(|| nested::find(self))
     }
 
@@ -176,7 +178,7 @@ impl Index {
     }
 
     pub(crate) fn root(&self) -> Outlined<'_> {
-        let json = if self.format.is_opaque() { self.rest_source.as_bytes() } else { &self.document[..] };
+        let json = if self.format().is_opaque() { self.rest_source.as_bytes() } else { &self.document[..] };
         Outlined { node: Node::checked(json), outline: &self.outline }
     }
 
@@ -285,12 +287,12 @@ impl Index {
     }
 
     /// The items of the lists of conditions in an object's text, in its order.
-    pub(super) fn condition_places<'t>(&self, of_type: Type, json: &'t str) -> Vec<Node<'t>> {
-        let conditions = dialect(self.format).conditions.as_ref();
+    pub(crate) fn condition_places<'t>(&self, of_type: Type, json: &'t str) -> Vec<Node<'t>> {
+        let conditions = self.structure.conditions.as_ref();
         conditions.map_or_else(Vec::new, |conditions| (conditions.places)(of_type, Node::of(json)))
     }
 
-    pub(super) fn slice(&self, span: &Range<usize>) -> &str {
+    pub(crate) fn slice(&self, span: &Range<usize>) -> &str {
         Node::checked(&self.document[span.clone()]).text()
     }
 

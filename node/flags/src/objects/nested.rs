@@ -12,10 +12,11 @@ use meridian_model::Shown;
 use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::ids::Digest;
 
+use super::stop::Stopping;
 use super::switch::Position;
-use super::text::quoted;
 use super::{Id, Index, Object, ObjectError, REST, SAFE_VALUE, Type};
-use crate::formats::json::{self, Kind, Node};
+use crate::json::text::quoted;
+use crate::json::{self, Kind, Node};
 
 /// Each level reads its text again.
 const MAX_PATH_STEPS: usize = 4;
@@ -24,34 +25,34 @@ const MAX_PATH_STEPS: usize = 4;
 const MAX_ID_BYTES: usize = 4 << 20;
 
 /// Each of these members names an item of a list.
-pub(super) const ITEM_NAMES: [&str; 3] = ["name", "key", "id"];
+pub(crate) const ITEM_NAMES: [&str; 3] = ["name", "key", "id"];
 
 /// A search tries this many labels, for this many namesakes.
-pub(super) const MAX_CHOICES: usize = 10;
+pub(crate) const MAX_CHOICES: usize = 10;
 
 #[derive(Debug, PartialEq)]
-pub(super) struct Nested {
-    pub(super) object: Object,
-    pub(super) place: Place,
+pub(crate) struct Nested {
+    pub(crate) object: Object,
+    pub(crate) place: Place,
 }
 
 #[derive(Clone, Debug, Default, PartialEq)]
-pub(super) struct Place {
+pub(crate) struct Place {
     /// They begin with a top-level member.
-    pub(super) names: Vec<Id>,
+    pub(crate) names: Vec<Id>,
     /// The map or list that holds the flag.
-    pub(super) parent: Range<usize>,
+    pub(crate) parent: Range<usize>,
     /// The items of lists on the path.
     items: Vec<Range<usize>>,
 }
 
 impl Nested {
     /// The top-level object that holds it.
-    pub(super) fn owner(&self) -> Id {
+    pub(crate) fn owner(&self) -> Id {
         Type::Entry.id(&self.place.names[0])
     }
 
-    pub(super) fn last_name(&self) -> &str {
+    pub(crate) fn last_name(&self) -> &str {
         self.place.names.last().map_or("", |name| name)
     }
 
@@ -69,7 +70,12 @@ impl Nested {
 
 /// Sorted by id.
 pub(super) fn find(index: &Index) -> Vec<Nested> {
-    let mut search = Search { document: index.document(), found: Vec::new(), id_bytes: 0 };
+    let mut search = Search {
+        stopping: index.structure().stop,
+        document: index.document(),
+        found: Vec::new(),
+        id_bytes: 0,
+    };
     for entry in index.objects().iter().filter(|object| object.of_type == Type::Entry) {
         let place = Place { names: vec![entry.name().into()], ..Place::default() };
         search.visit(Node::of(index.source(entry)), &place);
@@ -92,7 +98,7 @@ pub(super) fn get<'a>(index: &'a Index, id: &str) -> Option<&'a Nested> {
 }
 
 /// The map or list into which a flag of another document fits.
-pub(super) fn parent_for(index: &Index, flag: &Nested, kind: Kind) -> Option<Range<usize>> {
+pub(crate) fn parent_for(index: &Index, flag: &Nested, kind: Kind) -> Option<Range<usize>> {
     let (_, names) = flag.place.names.split_last()?;
     let parent = only(values_at(index, &names.join("."), None)).filter(|parent| parent.kind() == kind)?;
     values_at(index, flag.object.name(), None).is_empty().then(|| parent.span_in(index.document()))
@@ -118,7 +124,7 @@ pub(crate) fn is_in_list(index: &Index, id: &str) -> bool {
 }
 
 /// An id for each flag with this path that a label tells from the others.
-pub(super) fn labelled(index: &Index, id: &str) -> Vec<Id> {
+pub(crate) fn labelled(index: &Index, id: &str) -> Vec<Id> {
     namesakes(index, id).iter().take(MAX_CHOICES).filter_map(|flag| flag.labelled_ids(index).next()).collect()
 }
 
@@ -134,7 +140,7 @@ pub fn why_no_flag(index: &Index, id: &str) -> Option<ObjectError> {
     let problem = match path.rsplit_once('.') {
         _ if !choices.is_empty() => return Some(ObjectError::Ambiguous(choices)),
         _ if values.len() > 1 => "is the path of several values".to_owned(),
-        _ if Position::of(Type::Entry, value).is_none() => {
+        _ if Position::of(index.structure().stop, Type::Entry, value).is_none() => {
             "is not true or false, so it has no switch".to_owned()
         }
         Some((flag, member)) if is_of_flag(member) => {
@@ -217,6 +223,7 @@ fn values_at<'a>(index: &'a Index, path: &str, label: Option<&str>) -> Vec<Node<
 }
 
 struct Search<'a> {
+    stopping: &'static Stopping,
     document: &'a [u8],
     found: Vec<Nested>,
     id_bytes: usize,
@@ -234,7 +241,7 @@ impl Search<'_> {
             let mut place = Place { parent: container.span_in(self.document), ..above.clone() };
             place.names.push(name.into());
             place.items.extend((container.kind() == Kind::Array).then(|| node.span_in(self.document)));
-            if let Some(position) = Position::of(Type::Entry, node) {
+            if let Some(position) = Position::of(self.stopping, Type::Entry, node) {
                 self.add(node, position, place.clone());
             }
             if place.names.len() < MAX_PATH_STEPS {

@@ -7,13 +7,12 @@ use std::borrow::Cow;
 use std::ops::Range;
 use std::sync::Arc;
 
-use meridian_model::document::Format;
 use meridian_proto::documents::ItemKey;
 
 use super::Type;
-use super::text::{entries, name_of};
-use crate::formats::dialect;
-use crate::formats::json::{Kind, Node};
+use super::structure::Structure;
+use crate::json::text::{entries, name_of};
+use crate::json::{Kind, Node};
 
 /// The entries of an object or a list, in their order.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -36,14 +35,14 @@ pub(crate) struct Outlined<'a> {
 
 #[derive(Clone, Copy)]
 enum Level {
-    Root(Format),
+    Root(&'static Structure),
     Map(Option<ItemKey>),
 }
 
 impl Outline {
     /// Empty unless the document is a JSON object. `earlier` has the same format, and only saves time.
-    pub(super) fn new(format: Format, root: Node<'_>, earlier: Option<Outlined<'_>>) -> Self {
-        let found = (root.kind() == Kind::Object).then(|| read(root.text(), Level::Root(format), earlier));
+    pub(super) fn new(structure: &'static Structure, root: Node<'_>, earlier: Option<Outlined<'_>>) -> Self {
+        let found = (root.kind() == Kind::Object).then(|| read(root.text(), Level::Root(structure), earlier));
         let whole = found.flatten().filter(|(node, _)| node.text().len() == root.text().len());
         whole.map(|(_, outline)| outline).unwrap_or_default()
     }
@@ -55,7 +54,7 @@ impl Outline {
 }
 
 impl<'a> Outlined<'a> {
-    pub(super) fn entries(self) -> Vec<(Cow<'a, str>, Node<'a>)> {
+    pub(crate) fn entries(self) -> Vec<(Cow<'a, str>, Node<'a>)> {
         self.outline.0.iter().map(|entry| (Cow::from(&*entry.name), self.value(entry))).collect()
     }
 
@@ -66,7 +65,7 @@ impl<'a> Outlined<'a> {
     }
 
     /// Equals [`entries`] with the key of the format. It parses `container` unless that is an outlined member.
-    pub(super) fn entries_of(
+    pub(crate) fn entries_of(
         self,
         container: Node<'a>,
         key: Option<ItemKey>,
@@ -103,9 +102,9 @@ impl<'a> Outlined<'a> {
 impl Level {
     /// `None` if the member with this key gets no outline.
     fn below(self, key: &str) -> Option<Self> {
-        let Self::Root(format) = self else { return None };
-        let of_type = format.type_in(key);
-        let is_map = of_type.is_some() || dialect(format).is_condition_map(key);
+        let Self::Root(structure) = self else { return None };
+        let of_type = structure.format.type_in(key);
+        let is_map = of_type.is_some() || structure.is_condition_map(key);
         is_map.then(|| Self::Map(of_type.and_then(Type::item_key)))
     }
 }

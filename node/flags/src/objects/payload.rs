@@ -8,14 +8,13 @@ mod review;
 
 use std::collections::BTreeSet;
 
-pub use review::{empty_targets, may_name_targets, pulled_in, reached};
+pub use review::{empty_targets, pulled_in, reached};
 
 use meridian_model::credential::Targets;
 
-use super::text::{Layout, rewrite};
 use super::{Index, Object, REST, Type};
-use crate::formats::dialect;
-use crate::formats::json::Node;
+use crate::json::Node;
+use crate::json::text::{Layout, rewrite};
 
 /// The objects of a payload.
 pub struct Selection<'a> {
@@ -47,7 +46,7 @@ impl<'a> Selection<'a> {
     /// Writes the payload, which is a document of the same format.
     pub fn payload(&self) -> String {
         let root = Node::checked(self.index.document());
-        Layout::default().write(&(dialect(self.index.format()).payload)(self, root))
+        Layout::default().write(&(self.index.structure().payload)(self, root))
     }
 
     /// The names of the ID lists that the payload's conditions ask.

@@ -9,17 +9,16 @@ use std::ops::Range;
 use std::sync::Arc;
 
 use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_DOCUMENT_BYTES, MAX_OBJECTS, MAX_REFERENCES};
-use meridian_model::document::Format;
 use meridian_model::ids::Digest;
 use meridian_proto::documents::ItemKey;
 use sha2::{Digest as _, Sha256};
 
 use super::outline::Outlined;
+use super::structure::Structure;
 use super::switch::Position;
-use super::text::rewrite_entries;
 use super::{Connection, Id, Index, Object, REST, Reference, TooManyObjects, Type};
-use crate::formats::dialect;
-use crate::formats::json::{Kind, Members, Node};
+use crate::json::text::rewrite_entries;
+use crate::json::{Kind, Members, Node};
 
 /// All paths together. Real ones have under 100 bytes, but one in a deeply nested rule can have kilobytes.
 const MAX_PATH_BYTES: usize = 32 << 20;
@@ -47,6 +46,7 @@ pub(super) struct Trace {
 
 pub(crate) struct Scan<'a> {
     pub(crate) document: &'a [u8],
+    structure: &'static Structure,
     root: Outlined<'a>,
     earlier: Option<&'a Index>,
     path_bytes: usize,
@@ -71,23 +71,16 @@ pub(crate) struct Extras<'a> {
     pub(crate) item: Option<usize>,
 }
 
-/// Whether a top-level member belongs to `rest`.
-pub(super) fn is_rest(format: Format, key: &str) -> bool {
-    match format.types() {
-        [Type::Entry] => &*Type::Entry.id(key) == REST,
-        _ => format.type_in(key).is_none() && !dialect(format).is_condition_map(key),
-    }
-}
-
 impl<'a> Scan<'a> {
     pub(super) fn new(
-        format: Format,
+        structure: &'static Structure,
         document: &'a [u8],
         root: Outlined<'a>,
         earlier: Option<&'a Index>,
     ) -> Result<Self, TooManyObjects> {
         let mut scan = Self {
             document,
+            structure,
             root,
             earlier,
             path_bytes: 0,
@@ -104,12 +97,12 @@ impl<'a> Scan<'a> {
             scan.rest_digest.update(root.text());
             return Ok(Self { rest_source: root.text().to_owned(), ..scan });
         }
-        let select = |key: &str, part: Node<'a>| is_rest(format, key).then(|| part.text().into());
+        let select = |key: &str, part: Node<'a>| structure.is_rest(key).then(|| part.text().into());
         scan.rest_source = rewrite_entries(root, &parts, select, &[]);
-        for (key, part) in parts.iter().filter(|(key, _)| is_rest(format, key)) {
+        for (key, part) in parts.iter().filter(|(key, _)| structure.is_rest(key)) {
             scan.add_to_rest(key, Digest::of(part.text().as_bytes()));
         }
-        (dialect(format).scan)(&mut scan, &parts)?;
+        (structure.scan)(&mut scan, &parts)?;
         scan.check_bounds().map(|()| scan)
     }
 
@@ -183,7 +176,7 @@ impl<'a> Scan<'a> {
             self.add_to_rest(name, digest);
             return Ok(());
         }
-        let position = Position::with_members(of_type, node, members);
+        let position = Position::with_members(self.structure.stop, of_type, node, members);
         let enabled = position.map(|position| position == Position::On);
         let is_stopped = position == Some(Position::Stopped);
         let kind = kind.as_deref().unwrap_or(of_type.as_str()).into();

@@ -1,9 +1,9 @@
 //! Reads and sets the switch of an object.
 
 use super::Type;
-use super::stop::{lift, stopping};
-use super::text::{Layout, canonical};
-use crate::formats::json::{Kind, Members, Node, find};
+use super::stop::Stopping;
+use crate::json::text::{Layout, canonical};
+use crate::json::{Kind, Members, Node, find};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Position {
@@ -16,13 +16,18 @@ pub(crate) enum Position {
 
 impl Position {
     /// `None` if the object has no switch.
-    pub(super) fn of(of_type: Type, object: Node<'_>) -> Option<Self> {
-        Self::with_members(of_type, object, &object.members())
+    pub(crate) fn of(stopping: &Stopping, of_type: Type, object: Node<'_>) -> Option<Self> {
+        Self::with_members(stopping, of_type, object, &object.members())
     }
 
-    pub(super) fn with_members(of_type: Type, object: Node<'_>, members: &Members<'_>) -> Option<Self> {
+    pub(super) fn with_members(
+        stopping: &Stopping,
+        of_type: Type,
+        object: Node<'_>,
+        members: &Members<'_>,
+    ) -> Option<Self> {
         let is_on = is_on(of_type, object, members)?;
-        Some((stopping(of_type)?.position)(members, is_on))
+        Some((stopping.position)(members, is_on))
     }
 }
 
@@ -46,13 +51,6 @@ pub(crate) fn set(of_type: Type, object: Node<'_>, is_on: bool, layout: Layout<'
         return state.to_owned();
     }
     layout.merge(Some(object), Node::of(&format!(r#"{{"{}":{state}}}"#, switch.member)))
-}
-
-/// The text of an object whose rules apply.
-pub(super) fn enabled(of_type: Type, object: Node<'_>, layout: Layout<'_>) -> String {
-    // A stop may lie over a flag that was published with the form of another stop.
-    let published = lift(of_type, object, layout);
-    set(of_type, Node::of(&lift(of_type, Node::of(&published), layout)), true, layout)
 }
 
 fn is_plain(of_type: Type, object: Node<'_>) -> bool {

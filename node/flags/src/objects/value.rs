@@ -9,10 +9,9 @@ use meridian_model::ids::Digest;
 use meridian_model::pin::{Field, ValueHash};
 use meridian_model::{Format, Shown};
 
-use super::text::{Layout, canonical, canonical_at, in_order, rewrite};
-use super::{Id, Index, Type, switch};
-use crate::formats::dialect;
-use crate::formats::json::{Kind, Node};
+use super::{Id, Index, Type};
+use crate::json::text::{Layout, canonical, canonical_at, in_order, rewrite};
+use crate::json::{Kind, Node};
 
 /// Deeper values count as one field, because each level reads its text again.
 const MAX_FIELD_DEPTH: usize = 8;
@@ -26,12 +25,12 @@ const MAX_SHOWN_BYTES: usize = 120;
 
 /// The canonical JSON of an object, with its conditions in place. `None` if the document lacks it.
 #[derive(Debug, PartialEq, Eq)]
-pub struct ObjectValue(Option<String>);
+pub struct ObjectValue(pub(crate) Option<String>);
 
 impl ObjectValue {
     pub fn of(index: &Index, id: &str) -> Self {
         let Some(object) = index.get(id) else { return Self(None) };
-        let ignored = (dialect(index.format()).volatile)(object.of_type);
+        let ignored = (index.structure().volatile)(object.of_type);
         let text = index.text(object);
         let root = Node::of(&text);
         if object.of_type == Type::Entry {
@@ -41,14 +40,6 @@ impl ObjectValue {
         }
         let kept = rewrite(root, |key, value| (!ignored.contains(&key)).then(|| value.text().into()), &[]);
         Self(Some(canonical(&kept)))
-    }
-
-    /// The same object with its switch on.
-    pub fn switched_on(&self, id: &str) -> Self {
-        let of_type =
-            Type::split(id).map(|(of_type, _)| of_type).filter(|of_type| of_type.switch().is_some());
-        let (Some(object), Some(of_type)) = (self.root(), of_type) else { return Self(None) };
-        Self(Some(canonical(&switch::enabled(of_type, object, Layout::default()))))
     }
 
     pub fn size_bytes(&self) -> usize {
@@ -102,7 +93,7 @@ impl ObjectValue {
         has_change
     }
 
-    fn root(&self) -> Option<Node<'_>> {
+    pub(crate) fn root(&self) -> Option<Node<'_>> {
         self.0.as_deref().map(Node::of)
     }
 }
@@ -127,11 +118,6 @@ impl Index {
 /// Ignores the layout, because a file may only be formatted differently.
 pub fn differs_in_value(one: &Index, other: &Index, id: &str) -> bool {
     one.differs(other, id) && ObjectValue::of(one, id) != ObjectValue::of(other, id)
-}
-
-pub fn differs_only_in_switch(one: &Index, other: &Index, id: &str) -> bool {
-    let [before, after] = [one, other].map(|index| ObjectValue::of(index, id).switched_on(id));
-    before.0.is_some() && before == after
 }
 
 /// Whether a flag differs between two documents, or a segment or another object that its rules use.
@@ -303,9 +289,10 @@ fn hash(text: &str) -> ValueHash {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::formats;
 
     fn index(format: Format, document: &str) -> Index {
-        Index::new(format, document.to_owned().into()).unwrap()
+        formats::index(format, document.to_owned().into()).unwrap()
     }
 
     fn paths(old: &str, new: &str) -> Vec<String> {

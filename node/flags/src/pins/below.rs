@@ -9,7 +9,9 @@ use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
 
 use super::{Step, held, planted};
-use crate::objects::{self, Change, Id, Index, Resumption};
+use crate::edits::{self, Change};
+use crate::objects::{Id, Index};
+use crate::stops::Resumption;
 
 /// The documents of a whole write, without the stops of objects that have other pins.
 pub(super) struct Below {
@@ -91,5 +93,5 @@ fn lift(document: &Index, flags: &BTreeMap<Id, Published>) -> Option<Index> {
         let published = if *published == Published::Off { Published::Off } else { Published::On };
         (id.clone(), Change::Resume(Resumption { published, before: None }))
     }));
-    document.edited(objects::edit(document, &resumes).ok()?).ok()
+    document.edited(edits::edit(document, &resumes).ok()?).ok()
 }

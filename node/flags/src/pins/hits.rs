@@ -11,8 +11,9 @@ use meridian_model::project::Release;
 
 use super::below::Below;
 use super::{Maker, Step, planted};
-use crate::objects::stop::stopping;
-use crate::objects::{Id, Index, Object, ObjectValue, REST, STOP_RECORD, is_inverted};
+use crate::formats::stopping;
+use crate::objects::{Id, Index, Object, ObjectValue, REST, STOP_RECORD};
+use crate::stops::is_inverted;
 
 /// The objects whose switch a change of objects sets.
 #[derive(Clone, Debug, Default)]

@@ -16,9 +16,11 @@ use super::below::{Below, StepsBelow, last_published};
 use super::hits::{id_in, outlasts_stop, returns_in_write};
 use super::stops::{Stops, held, in_force, is_dormant, remade, stop_of};
 use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer, planted};
+use crate::edits::{self, Change};
 use crate::formats::Options;
 use crate::objects::nested::is_displaced;
-use crate::objects::{self, Change, Id, Index, SafeValue, Stop, changed_ids, is_inverted, published_in};
+use crate::objects::{Id, Index, SafeValue, changed_ids};
+use crate::stops::{Stop, is_inverted, published_in};
 
 /// What is kept can meet another pin: the switch may give an object that was taken back, and the settled object may have
 /// the switch on.
@@ -334,8 +336,7 @@ fn edited(next: &Index, changes: &[(Id, Change)]) -> Option<Index> {
         return None;
     }
     let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
-    let (kept, _warnings) =
-        objects::check(next, changes, objects::edit(next, changes).ok()?, options).ok()?;
+    let (kept, _warnings) = edits::check(next, changes, edits::edit(next, changes).ok()?, options).ok()?;
     Some(kept)
 }
 

@@ -10,12 +10,13 @@ use meridian_model::published::Published;
 use meridian_model::{Format, Shown, Version};
 
 use super::{Stops, planted, stop_of};
-use crate::formats::json::Node;
-use crate::formats::{self, Finding, Options};
-use crate::objects::text::Layout;
-use crate::objects::{
-    self, Change, Id, Index, ObjectError, Resumption, Rewording, Stop, published_in, stop, switch,
-};
+use crate::edits::{self, Change, Rewording};
+use crate::findings::Finding;
+use crate::formats::{self, Options};
+use crate::json::Node;
+use crate::json::text::Layout;
+use crate::objects::{Id, Index, ObjectError, switch};
+use crate::stops::{self, Resumption, Stop, published_in};
 
 /// Further objects get no warning of their own, so that the answer stays small.
 const MAX_WARNINGS: usize = 100;
@@ -73,8 +74,7 @@ impl Layer<'_> {
         }));
         let base = lift(served, lifts.iter().map(|id| (*id, recorded(id).unwrap_or(Published::On))))?;
 
-        let (edited, mut warnings) =
-            objects::check(&base, &changes, objects::edit(&base, &changes)?, options)?;
+        let (edited, mut warnings) = edits::check(&base, &changes, edits::edit(&base, &changes)?, options)?;
 
         // A stop that the document cannot hold leaves the earlier one in force.
         let fails =
@@ -143,7 +143,7 @@ impl Layer<'_> {
         let object =
             self.served.get(id).filter(|_| matches!(recorded, Some(Published::On | Published::Off)))?;
         let sent = formats::check(Format::Json, json).is_accepted().then(|| Node::checked(json))?;
-        let mut json = stop::without_marks_of(object.of_type, Node::of(self.served.source(object)), sent);
+        let mut json = stops::without_marks_of(object.of_type, Node::of(self.served.source(object)), sent);
         if matches!(change, Change::Merge(_)) {
             return Some(Change::Merge(json.into()));
         } else if switch::get(object.of_type, sent) == switch_in(self.served, id) {
@@ -177,7 +177,7 @@ fn lift<'a>(
     if resumes.is_empty() {
         return Ok(document.clone());
     }
-    Ok(Arc::new(document.edited(objects::edit(document, &resumes)?)?))
+    Ok(Arc::new(document.edited(edits::edit(document, &resumes)?)?))
 }
 
 fn is_stop(change: &Change) -> bool {

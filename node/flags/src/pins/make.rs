@@ -12,8 +12,9 @@ use meridian_model::id_list::{IdListChange, IdListName};
 use meridian_model::pin::{Cause, Field, Pin, Pinned, StopValue};
 use meridian_model::published::Timeline;
 
-use crate::objects::stop::stopping;
+use crate::formats::stopping;
 use crate::objects::{Id, Index, ObjectValue, REST, SafeValue, Type};
+use crate::stops::switched_on;
 
 /// Keeps the row of a pin small. Longer paths count as the whole object.
 const MAX_PATHS_BYTES: usize = 2 << 10;
@@ -53,7 +54,7 @@ impl NewPins {
         if !self.has_room(id) {
             return;
         }
-        let was = steps.iter().map(|step| self.read(step.old, id).switched_on(id).hash_at(&[]));
+        let was = steps.iter().map(|step| switched_on(&self.read(step.old, id), id).hash_at(&[]));
         let was = BTreeSet::from_iter(was.filter(Option::is_some)).into_iter().collect();
         let mut objects = steps.iter().filter_map(|step| step.new.get(id));
         let stopped =

@@ -7,7 +7,9 @@ use std::sync::Arc;
 
 use meridian_model::pin::{Numbered, Pin};
 
-use crate::objects::{self, Change, Id, Index, Stop};
+use crate::edits::{self, Change};
+use crate::objects::{Id, Index};
+use crate::stops::Stop;
 
 #[derive(Clone, Debug, Default)]
 pub struct Stops(pub(super) BTreeMap<Id, Arc<Stop>>);
@@ -46,7 +48,7 @@ impl Stops {
         if changes.is_empty() {
             return None;
         }
-        let forced = objects::edit(document, &changes).ok().filter(|forced| forced != document.document())?;
+        let forced = edits::edit(document, &changes).ok().filter(|forced| forced != document.document())?;
         document.edited(forced).ok()
     }
 }

@@ -18,12 +18,13 @@ use meridian_model::{Format, Version};
 
 pub(super) use self::law::planted;
 use super::*;
+use crate::formats;
 use crate::objects::{Index, changed_ids};
 
 const VERSION: Version = 5;
 
 fn index(text: &str) -> Index {
-    Index::new(Format::Json, text.to_owned().into()).unwrap()
+    formats::index(Format::Json, text.to_owned().into()).unwrap()
 }
 
 fn shop(cart: &str, price: u32, title: u32) -> Index {

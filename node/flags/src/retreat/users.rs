@@ -3,10 +3,10 @@
 use std::collections::HashSet;
 
 use crate::formats::dialect;
-use crate::formats::json::Node;
+use crate::json::Node;
+use crate::json::text::canonical;
 use crate::objects::Index;
-use crate::objects::text::canonical;
-use crate::rules::{Condition, Flag, Operator, Rule, Test};
+use crate::rule_model::{Condition, Flag, Operator, Rule, Test};
 
 /// Finer than the shares of each format.
 const BUCKETS: u32 = 1_000_000;

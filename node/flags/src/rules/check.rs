@@ -9,11 +9,11 @@ use meridian_model::Shown;
 use meridian_model::document::Format;
 use serde::Serialize;
 
-use super::grammar::{Grammar, ON, Pair, Writing, compact};
-use super::{Flag, Kind, Rule, State, Takes, Test, ValueType, countries};
-use crate::formats::json::{self, Node};
-use crate::formats::path::Quoted;
+use crate::json::path::Quoted;
+use crate::json::{self, Node};
 use crate::objects::Index;
+use crate::rule_model::grammar::{Grammar, ON, Pair, Writing, compact};
+use crate::rule_model::{Flag, Kind, Rule, State, Takes, Test, ValueType, countries};
 
 /// Further problems are left out, because an author mends a few and tries again.
 const MAX_PROBLEMS: usize = 20;

@@ -8,12 +8,14 @@ use bytes::Bytes;
 use meridian_model::Shown;
 use meridian_model::bounds::max_derived_bytes;
 
-use super::grammar::{Grammar, is_numbered, set};
-use super::{Flag, Kind, Refused, Rule, Test, ValueType, check, parse, stored, without_record};
-use crate::formats::dialect;
-use crate::formats::json::{self, Node};
-use crate::objects::text::{Layout, canonical, splice};
-use crate::objects::{Id, Index, ObjectValue, SAFE_VALUE, Type, nested, safe_value, switch};
+use super::{Refused, check, parse, stored};
+use crate::formats::{dialect, safe_value};
+use crate::json::text::{Layout, canonical, splice};
+use crate::json::{self, Node};
+use crate::objects::{Id, Index, ObjectValue, SAFE_VALUE, Type, nested, switch};
+use crate::rule_model::grammar::{Grammar, is_numbered, set};
+use crate::rule_model::{Flag, Kind, Rule, Test, ValueType};
+use crate::stops::without_record;
 
 /// All ids are those of the destination.
 #[derive(Clone, Debug, Default)]

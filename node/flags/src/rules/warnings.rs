@@ -2,9 +2,10 @@
 
 use meridian_model::Shown;
 
-use super::{Flag, Test, countries, grammar, stored};
-use crate::formats::{Finding, rule};
+use super::{grammar, stored};
+use crate::findings::{Finding, rule};
 use crate::objects::{Index, Type};
+use crate::rule_model::{Flag, Test, countries};
 
 /// Further warnings are left out, so that the answer stays small.
 const MAX_WARNINGS: usize = 20;

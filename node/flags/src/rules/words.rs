@@ -5,17 +5,16 @@
 
 use meridian_model::Shown;
 
-use super::grammar::{Grammar, is_numbered};
-use super::{Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Test, ValueType, countries};
-use crate::formats::json::Node;
-use crate::formats::path::Quoted;
+use crate::json::Node;
+use crate::json::path::Quoted;
+use crate::json::text::canonical;
 use crate::objects::Index;
-use crate::objects::text::canonical;
+use crate::rule_model::grammar::{Grammar, MAX_VALUE_BYTES, is_numbered, word};
+use crate::rule_model::{
+    Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Test, ValueType, countries,
+};
 
 const CODE_DEFAULT: &str = "the default in the code";
-
-/// A longer value is cut, or called by the name of its variant.
-const MAX_VALUE_BYTES: usize = 40;
 
 /// A longer segment is called by its number, because each flag that uses it would read it for its name.
 const MAX_NAMED_SEGMENT_BYTES: usize = 128 << 10;
@@ -363,13 +362,6 @@ impl<'a> Words<'a> {
         let most = if self.is_short { 3 } else { 20 };
         if count > most + 1 { most } else { count }
     }
-}
-
-/// A user's text in a sentence. It has quotes unless it is one plain word.
-pub(crate) fn word(text: &str) -> String {
-    let is_plain = |c: char| c.is_alphanumeric() || "@._-+:$/".contains(c);
-    let is_short = (1..=MAX_VALUE_BYTES).contains(&text.len());
-    if is_short && text.chars().all(is_plain) { text.to_owned() } else { Quoted(text).to_string() }
 }
 
 /// What decides in a custom rule. The reader may have words for it.

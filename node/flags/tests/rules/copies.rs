@@ -1,7 +1,10 @@
 //! Comparisons and copies between environments.
 
-use meridian_flags::objects::{Change, Index};
-use meridian_flags::rules::{self, Copied, Kind, State};
+use meridian_flags::edits::Change;
+use meridian_flags::formats;
+use meridian_flags::objects::Index;
+use meridian_flags::rule_model::{Kind, State};
+use meridian_flags::rules::{self, Copied};
 use meridian_model::Format;
 use serde_json::json;
 
@@ -17,11 +20,15 @@ pub fn copy(from: &Index, to: &Index, id: &str) -> (Index, Copied) {
 #[test]
 fn copy_brings_missing_segment_and_names_one_that_differs() {
     for format in FORMATS {
-        let (from, staff) = staff(&Index::empty(format));
+        let (from, staff) = staff(&formats::empty_index(format));
         let (from, id) = create(&from, "f", Kind::Flag, json!([{"conditions": [segment(&staff)]}]));
         // In Unleash, this segment has the number that `staff` has in the source.
-        let (to, beta) =
-            create(&Index::empty(format), "beta", Kind::Segment, json!([{"conditions": [country("FR")]}]));
+        let (to, beta) = create(
+            &formats::empty_index(format),
+            "beta",
+            Kind::Segment,
+            json!([{"conditions": [country("FR")]}]),
+        );
         let (to, copied) = copy(&from, &to, &id);
         assert_eq!(summary(&to, &id), "everybody in segment staff");
         assert_eq!(summary(&to, &beta), "everybody in FR");
@@ -38,7 +45,7 @@ fn copy_brings_missing_segment_and_names_one_that_differs() {
 #[test]
 fn copy_keeps_switch_and_targets_of_the_destination() {
     for format in FORMATS {
-        let (from, id) = create(&Index::empty(format), "f", Kind::Flag, json!([{"share": 25}]));
+        let (from, id) = create(&formats::empty_index(format), "f", Kind::Flag, json!([{"share": 25}]));
         let to = edit(&from, &id, |flag| {
             flag.rules[0].share = 10.0;
             flag.targets = vec!["web".into()];
@@ -88,7 +95,8 @@ fn copy_keeps_a_stop_and_does_not_bring_one() {
 #[test]
 fn copy_that_needs_another_flag_is_refused() {
     let from = unleash(json!({"dependencies": [{"feature": "parent"}]}));
-    let refused = rules::copy(&from, &Index::empty(Format::Unleash), &["feature/f".into()]).unwrap_err();
+    let refused =
+        rules::copy(&from, &formats::empty_index(Format::Unleash), &["feature/f".into()]).unwrap_err();
     assert_eq!(
         refused.to_string(),
         "feature/f needs feature/parent, which the destination does not have: copy both"

@@ -1,5 +1,6 @@
 //! Warnings about changes that do not do what they seem to do.
 
+use meridian_flags::formats;
 use meridian_flags::objects::Index;
 use meridian_model::Format;
 use serde_json::{Value, json};
@@ -57,7 +58,11 @@ fn unleash_strategy_warns_of_ignored_members_and_of_a_country_without_code() {
         ),
     ] {
         let new = json!({"enabled": true, "strategies": [strategy]});
-        assert_eq!(warnings(&Index::empty(Format::Unleash), "feature/f", &new), expected, "{strategy}");
+        assert_eq!(
+            warnings(&formats::empty_index(Format::Unleash), "feature/f", &new),
+            expected,
+            "{strategy}"
+        );
     }
 }
 
@@ -76,7 +81,7 @@ fn new_condition_on_id_warns_that_it_is_not_the_id_of_the_user() {
 
 #[test]
 fn value_of_another_type_warns() {
-    let old = Index::new(Format::Json, r#"{"limits":{"items":10}}"#.into()).unwrap();
+    let old = formats::index(Format::Json, r#"{"limits":{"items":10}}"#.into()).unwrap();
     assert_eq!(warnings(&old, "entry/limits", &json!({"items": "20"})), ["change/type"]);
     assert_eq!(warnings(&old, "entry/limits", &json!({"items": 20})), [""; 0]);
 }

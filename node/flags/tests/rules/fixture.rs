@@ -1,22 +1,25 @@
 //! Documents, and changes of them that pass the whole check.
 
 use bytes::Bytes;
+use meridian_flags::edits::{self, Change};
+use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::formats::{Finding, Options};
-use meridian_flags::objects::{self, Change, Id, Index};
-use meridian_flags::rules::{self, Flag, Kind, Rule, ValueType};
+use meridian_flags::formats::{self, Options};
+use meridian_flags::objects::{Id, Index};
+use meridian_flags::rule_model::{Flag, Kind, Rule, ValueType};
+use meridian_flags::rules;
 use meridian_model::Format;
 use serde_json::{Value, json};
 
 pub const FORMATS: [Format; 3] = [Format::Flagd, Format::Statsig, Format::Unleash];
 
 pub fn index(format: Format, document: &Value) -> Index {
-    Index::new(format, serde_json::to_vec_pretty(document).unwrap().into()).unwrap()
+    formats::index(format, serde_json::to_vec_pretty(document).unwrap().into()).unwrap()
 }
 
 pub fn change(old: &Index, changes: &[(Id, Change)]) -> (Index, Vec<Finding>) {
     let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
-    objects::check(old, changes, objects::edit(old, changes).unwrap(), options).unwrap()
+    edits::check(old, changes, edits::edit(old, changes).unwrap(), options).unwrap()
 }
 
 pub fn put(old: &Index, id: &str, json: impl Into<Bytes>) -> (Index, Vec<Finding>) {
@@ -103,7 +106,7 @@ pub fn gate_rule(id: &str, condition: Value, members: Value) -> Value {
 /// A project with `gate/f` and `gate/holdout`.
 pub fn statsig(members: Value) -> Index {
     let holdout = gate(json!({"entity": "holdout"})).to_string();
-    let (project, _) = put(&Index::empty(Format::Statsig), "gate/holdout", holdout);
+    let (project, _) = put(&formats::empty_index(Format::Statsig), "gate/holdout", holdout);
     put(&project, "gate/f", gate(members).to_string()).0
 }
 

@@ -5,9 +5,10 @@
 use std::path::{Path, PathBuf};
 use std::time::Instant;
 
-use meridian_flags::formats;
-use meridian_flags::objects::{self, Change, Index};
-use meridian_flags::rules::{self, Flag, Kind, Rule};
+use meridian_flags::edits::{self, Change};
+use meridian_flags::objects::Index;
+use meridian_flags::rule_model::{Flag, Kind, Rule};
+use meridian_flags::{formats, rules};
 use meridian_model::Format;
 use serde_json::{Value, json};
 
@@ -28,15 +29,15 @@ fn documents(directory: &Path, format: Format) -> impl Iterator<Item = Index> {
         let bytes = std::fs::read(path).unwrap();
         let state = serde_json::from_slice::<Value>(&bytes).ok()?.get("state").map(Value::to_string);
         let bytes = state.map_or(bytes, String::into_bytes);
-        formats::check(format, &bytes).is_accepted().then(|| Index::new(format, bytes.into()).unwrap())
+        formats::check(format, &bytes).is_accepted().then(|| formats::index(format, bytes.into()).unwrap())
     })
 }
 
 /// Writes without the check of the document, which would take most of the time.
 fn written(old: &Index, flag: &Flag) -> Index {
     let json = rules::write(old, flag, "seed").unwrap_or_else(|refused| panic!("{}: {refused}", flag.id));
-    let document = objects::edit(old, &[(flag.id.as_str().into(), Change::Put(json))]).unwrap();
-    Index::new(old.format(), document).unwrap()
+    let document = edits::edit(old, &[(flag.id.as_str().into(), Change::Put(json))]).unwrap();
+    formats::index(old.format(), document).unwrap()
 }
 
 #[test]
@@ -80,7 +81,7 @@ fn added_rule_leaves_the_others(old: &Index, flag: &Flag) {
 #[ignore = "a measurement: run it with --nocapture in an optimised build"]
 fn list_of_5000_flags_has_all_summaries() {
     for format in FORMATS {
-        let (one, staff) = staff(&Index::empty(format));
+        let (one, staff) = staff(&formats::empty_index(format));
         let wanted = json!([{"conditions": [segment(&staff)]}, {"conditions": [country("DE")], "share": 10}]);
         let (one, id) = create(&one, "f", Kind::Flag, wanted);
         let source = one.source(one.get(&id).unwrap());
@@ -88,8 +89,8 @@ fn list_of_5000_flags_has_all_summaries() {
             let json = source.replace("\"f\"", &format!("\"f{number}\""));
             (format!("{id}{number}").into(), Change::Put(json.into()))
         };
-        let document = objects::edit(&one, &Vec::from_iter((1..5_000).map(copy))).unwrap();
-        let many = Index::new(format, document).unwrap();
+        let document = edits::edit(&one, &Vec::from_iter((1..5_000).map(copy))).unwrap();
+        let many = formats::index(format, document).unwrap();
         let start = Instant::now();
         let briefs = many.objects().iter().filter_map(|object| rules::brief(&many, &object.id));
         assert_eq!(briefs.filter(|brief| brief.summary.ends_with("10 % in DE")).count(), 5_000);

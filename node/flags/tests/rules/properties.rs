@@ -1,7 +1,7 @@
 //! Random rules come back from each format as they were written.
 
-use meridian_flags::objects::Index;
-use meridian_flags::rules::{self, Condition, Flag, Kind, Rule, Takes, Test};
+use meridian_flags::rule_model::{Condition, Flag, Kind, Rule, Takes, Test};
+use meridian_flags::{formats, rules};
 use meridian_model::Format;
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -27,7 +27,7 @@ fn condition(format: Format) -> impl Strategy<Value = Condition> {
         };
         Test::attribute(name, operator, values)
     });
-    let (_, staff) = staff(&Index::empty(format));
+    let (_, staff) = staff(&formats::empty_index(format));
     let member = any::<bool>().prop_map(move |negated| Test::Segment {
         segment: staff.clone(),
         negated: negated && abilities.negates_segments,
@@ -63,7 +63,7 @@ fn case() -> impl Strategy<Value = (Format, Vec<Rule>, Vec<Rule>, bool)> {
 proptest! {
     #[test]
     fn changed_rules_are_read_as_written_and_copied_alike((format, first, second, is_on) in case()) {
-        let (blank, id) = create(&staff(&Index::empty(format)).0, "f", Kind::Flag, json!([]));
+        let (blank, id) = create(&staff(&formats::empty_index(format)).0, "f", Kind::Flag, json!([]));
         let old = edit(&blank, &id, |flag| flag.rules.clone_from(&first));
         let stored = rules::read(&old, &id).unwrap();
         prop_assert_eq!(meaning(&stored.rules), meaning(&first));
@@ -108,7 +108,7 @@ proptest! {
 
     #[test]
     fn segment_is_read_as_written((format, mut wanted, _, _) in case()) {
-        let (old, _) = staff(&Index::empty(format));
+        let (old, _) = staff(&formats::empty_index(format));
         wanted.truncate(rules::abilities(format).unwrap().max_segment_rules.unwrap_or(usize::MAX));
         for rule in &mut wanted {
             rule.conditions.retain(|it| format != Format::Unleash || !matches!(it.test, Test::Segment { .. }));

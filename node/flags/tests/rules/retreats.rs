@@ -1,8 +1,10 @@
 //! Which changes are retreats.
 
-use meridian_flags::objects::{Change, Index};
+use meridian_flags::edits::Change;
+use meridian_flags::formats;
+use meridian_flags::objects::Index;
 use meridian_flags::retreat::{Compass, known_safe_value, may_launch_another};
-use meridian_flags::rules::Kind;
+use meridian_flags::rule_model::Kind;
 use meridian_model::Format;
 use serde_json::{Value, json};
 
@@ -32,7 +34,7 @@ fn edit_is_a_retreat_only_if_no_user_gains_the_flag() {
             (json!([rule(&["DE"], 50), rule(&[], 10)]), json!([rule(&["DE"], 0), rule(&[], 20)]), false),
             (json!([rule(&[], 0)]), json!([]), false),
         ] {
-            let (old, id) = create(&Index::empty(format), "f", Kind::Flag, before.clone());
+            let (old, id) = create(&formats::empty_index(format), "f", Kind::Flag, before.clone());
             let new = edit(&old, &id, |flag| {
                 let stored = std::mem::replace(&mut flag.rules, rules_of(after.clone()));
                 flag.rules.iter_mut().zip(stored).for_each(|(rule, stored)| rule.id = stored.id);
@@ -46,7 +48,7 @@ fn edit_is_a_retreat_only_if_no_user_gains_the_flag() {
 #[test]
 fn switch_off_is_a_retreat_unless_another_change_comes_with_it() {
     for format in FORMATS {
-        let (old, id) = create(&Index::empty(format), "f", Kind::Flag, json!([rule(&[], 50)]));
+        let (old, id) = create(&formats::empty_index(format), "f", Kind::Flag, json!([rule(&[], 50)]));
         let (old, segment) = create(&old, "near", Kind::Segment, json!([rule(&["DE", "FR"], 100)]));
         let (off, _) = change(&old, &[(id.into(), Change::Switch(false))]);
         assert!(is_retreat(&old, &off) && !is_retreat(&off, &old), "{format}");

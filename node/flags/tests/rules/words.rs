@@ -1,7 +1,7 @@
 //! The sentences follow each format's way to evaluate.
 
-use meridian_flags::objects::Index;
-use meridian_flags::rules::{self, Kind, Reach};
+use meridian_flags::rule_model::{Kind, Reach};
+use meridian_flags::{formats, rules};
 use meridian_model::Format;
 use serde_json::json;
 
@@ -14,7 +14,7 @@ fn same_rules_say_what_the_format_does_with_the_other_users() {
         (Format::Statsig, "else", "get off"),
         (Format::Unleash, "also", "continue to what follows"),
     ] {
-        let (old, staff) = staff(&Index::empty(format));
+        let (old, staff) = staff(&formats::empty_index(format));
         let (old, id) = create(&old, "checkout", Kind::Flag, json!([]));
         assert_eq!(rules::brief(&old, &id).unwrap().reach, Some(Reach::Nobody));
         let wanted = json!([{"conditions": [segment(&staff)]}, {"conditions": [country("DE")], "share": 10}]);
@@ -40,7 +40,7 @@ fn share_for_all_users_hides_later_rules_unless_users_go_on() {
         [(Format::Flagd, "10 %"), (Format::Statsig, "10 %"), (Format::Unleash, "10 %; also everybody in DE")]
     {
         let wanted = json!([{"share": 10}, {"conditions": [country("DE")]}]);
-        let (new, id) = create(&Index::empty(format), "f", Kind::Flag, wanted);
+        let (new, id) = create(&formats::empty_index(format), "f", Kind::Flag, wanted);
         assert_eq!(summary(&new, &id), expected);
         let sentence = &rules::read(&new, &id).unwrap().rules[1].sentence;
         assert_eq!(sentence.ends_with("No user gets this far."), format != Format::Unleash);

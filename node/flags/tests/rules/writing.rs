@@ -1,7 +1,7 @@
 //! What writing keeps, and what it refuses.
 
-use meridian_flags::objects::Index;
-use meridian_flags::rules::{self, Flag, Kind, ValueType, Variant};
+use meridian_flags::rule_model::{Flag, Kind, State, ValueType, Variant};
+use meridian_flags::{formats, rules};
 use meridian_model::Format;
 use serde_json::json;
 
@@ -13,7 +13,7 @@ fn statsig_change_keeps_salts_ids_switch_and_unknown_members() {
     let rule = gate_rule("a", condition, json!({"passPercentage": 10, "owner": "ann"}));
     let old = statsig(json!({"rules": [rule], "enabled": false, "team": "web"}));
     let new = edit(&old, "gate/f", |flag| {
-        flag.state = rules::State::Active;
+        flag.state = State::Active;
         flag.rules = rules_of(json!([{"id": "a", "share": 25, "conditions": [country("FR")]}, {"id": "a"}]));
     });
     let mut expected = object(&old, "gate/f");
@@ -33,7 +33,7 @@ fn flagd_change_keeps_the_stop_the_hashed_value_and_the_bytes_of_a_custom_rule()
         r#"{{"flags":{{"f":{{"state":"ENABLED","variants":{{"on":true,"off":false}},"defaultVariant":"off","targeting":
         {{"if":[true,"off",{{"if":[{{"var":"a"}},{custom},{{"fractional":[{{"var":"team"}},["on",1],["off",9]]}}]}}]}}}}}}}}"#
     );
-    let old = Index::new(Format::Flagd, document.into()).unwrap();
+    let old = formats::index(Format::Flagd, document.into()).unwrap();
     let new = edit(&old, "flag/f", |flag| {
         flag.rules[1].share = 12.5;
         flag.rules.splice(0..0, rules_of(json!([{"conditions": [country("DE")]}])));
@@ -72,7 +72,7 @@ fn unleash_feature_without_rules_keeps_a_strategy_and_a_share_keeps_its_group() 
 #[test]
 fn new_flag_of_each_type_has_its_description_target_and_value() {
     for format in FORMATS {
-        let empty = Index::empty(format);
+        let empty = formats::empty_index(format);
         for value_type in rules::abilities(format).unwrap().value_types {
             let mut flag = rules::blank(&empty, "f", Kind::Flag, *value_type).unwrap();
             flag.description = "<b>\"new\"</b>".into();
@@ -97,7 +97,7 @@ fn new_flag_of_each_type_has_its_description_target_and_value() {
 #[test]
 fn bad_rules_are_refused_at_their_field() {
     for format in FORMATS {
-        let (old, id) = create(&Index::empty(format), "f", Kind::Flag, json!([]));
+        let (old, id) = create(&formats::empty_index(format), "f", Kind::Flag, json!([]));
         let one = |condition| json!({"conditions": [country("DE"), condition]});
         for (rule, field, words) in [
             (json!({"share": 101}), "share", "from 0 to 100"),
@@ -142,7 +142,7 @@ fn split_above_100_percent_and_circle_of_segments_are_refused() {
 #[test]
 fn taken_or_odd_name_is_refused() {
     for format in FORMATS {
-        let (old, _) = create(&staff(&Index::empty(format)).0, "f", Kind::Flag, json!([]));
+        let (old, _) = create(&staff(&formats::empty_index(format)).0, "f", Kind::Flag, json!([]));
         let last_type = *rules::abilities(format).unwrap().value_types.last().unwrap();
         for (name, kind) in
             [("f", Kind::Flag), ("staff", Kind::Segment), ("", Kind::Flag), ("a/b", Kind::Flag)]

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_flags::formats::Finding;
+use meridian_flags::findings::Finding;
 use meridian_model::Refusal;
 use meridian_model::share::Shared;
 use meridian_proto::{admin, reason};

@@ -1,6 +1,6 @@
 //! Conversions between the model and the public contracts.
 
-use meridian_flags::formats::{Finding, Severity};
+use meridian_flags::findings::{Finding, Severity};
 use meridian_model::Release;
 use meridian_proto::{admin, config};
 

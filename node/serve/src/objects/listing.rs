@@ -6,7 +6,8 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use meridian_flags::objects::{self, Id, Index, Object, Type};
-use meridian_flags::rules::{self, Reach};
+use meridian_flags::rule_model::Reach;
+use meridian_flags::rules;
 use meridian_model::facts::ObjectEdit;
 use meridian_model::{Digest, Format, Release};
 use meridian_proto::admin::{self, ListObjectsResponse};

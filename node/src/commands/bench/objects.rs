@@ -7,7 +7,9 @@ use std::time::Instant;
 
 use anyhow::Context as _;
 use meridian_ctl::{Global, OutputFormat, Table};
-use meridian_flags::objects::{self, Change, Index};
+use meridian_flags::edits::{self, Change};
+use meridian_flags::formats;
+use meridian_flags::objects::Index;
 use meridian_model::{Digest, Document, Format};
 use meridian_proto::admin::{
     ChangeObjectsRequest, GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, ObjectChange,
@@ -49,9 +51,9 @@ pub(super) async fn run(global: &Global, args: ObjectsArgs) -> anyhow::Result<()
     }
     figures.extend(spread("index", times_ms));
 
-    let old = Arc::new(Index::new(Format::Statsig, document.open()?)?);
-    let switched = objects::edit(&old, &[(id(SEGMENTS).into(), Change::Switch(false))])?;
-    let new = Arc::new(Index::new(Format::Statsig, switched)?);
+    let old = Arc::new(formats::index(Format::Statsig, document.open()?)?);
+    let switched = edits::edit(&old, &[(id(SEGMENTS).into(), Change::Switch(false))])?;
+    let new = Arc::new(formats::index(Format::Statsig, switched)?);
     let ids = |count| (0..count).map(id);
     let gets = ids(args.objects).map(|id| GetObjectsRequest { ids: vec![id], ..Default::default() });
     let refs = |count| ids(count).map(|id| ListReferencesRequest { id, ..Default::default() }).collect();

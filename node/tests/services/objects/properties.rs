@@ -6,7 +6,9 @@ use std::sync::Arc;
 
 use meridian::objects::answers::Question;
 use meridian::objects::{Objects, Query, QuestionError, Source};
-use meridian_flags::objects::{Change, Id, Index, REST, Type, edit};
+use meridian_flags::edits::{Change, edit};
+use meridian_flags::formats;
+use meridian_flags::objects::{Id, Index, REST, Type};
 use meridian_model::Digest;
 use meridian_proto::admin::{GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, Reference};
 use serde_json::{Value, json};
@@ -15,7 +17,7 @@ use super::random::{NAMES, Random};
 use super::slow_walk::{self, Found, items, members};
 
 fn changed(index: &Index, change: &(Id, Change)) -> Arc<Index> {
-    Arc::new(Index::new(index.format(), edit(index, std::slice::from_ref(change)).unwrap()).unwrap())
+    Arc::new(formats::index(index.format(), edit(index, std::slice::from_ref(change)).unwrap()).unwrap())
 }
 
 fn parsed(index: &Index) -> Value {

@@ -3,7 +3,9 @@
 use std::sync::Arc;
 
 use fastrand::Rng;
-use meridian_flags::objects::{Change, Id, Index, Type};
+use meridian_flags::edits::Change;
+use meridian_flags::formats;
+use meridian_flags::objects::{Id, Index, Type};
 use meridian_model::Format;
 use serde_json::{Value, json};
 
@@ -33,7 +35,8 @@ impl Random {
         };
         // A round trip through a parser would lose these spellings.
         Arc::new(
-            Index::new(self.format, text.replace("1.5", "1.50e0").replace('ü', "\\u00fc").into()).unwrap(),
+            formats::index(self.format, text.replace("1.5", "1.50e0").replace('ü', "\\u00fc").into())
+                .unwrap(),
         )
     }
 

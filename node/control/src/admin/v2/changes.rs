@@ -6,6 +6,7 @@
 use std::sync::Arc;
 
 use meridian_flags::description::outline;
+use meridian_flags::formats;
 use meridian_flags::objects::{Id, Index};
 use meridian_model::facts::{ChangedId, ChangedIds};
 use meridian_model::state::Directory;
@@ -113,7 +114,7 @@ impl<'a> Changes<'a> {
         let old = async {
             match self.old {
                 Some(old) => index_if_any(self.caller, old).await,
-                None => Ok(Some(Arc::new(Index::empty(self.release.format)))),
+                None => Ok(Some(Arc::new(formats::empty_index(self.release.format)))),
             }
         };
         // Boxed, so that it does not enlarge the future of each request.

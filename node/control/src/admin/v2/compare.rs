@@ -3,7 +3,8 @@
 use std::collections::BTreeSet;
 
 use meridian_flags::objects::{self, Id, Index};
-use meridian_flags::rules::{self, Kind};
+use meridian_flags::rule_model::Kind;
+use meridian_flags::{rules, stops};
 use meridian_proto::admin_v2::difference::Side;
 use meridian_proto::admin_v2::{CompareObjectsResponse, Difference, Edit, edit};
 use meridian_serve::objects::QuestionError;
@@ -46,7 +47,7 @@ pub(crate) fn compare(
                 if active { text } else { rules::with_booleans_of(published, &id, text).map_err(invalid)? };
             let mut copy = Edit::default();
             copy.id = id.to_string();
-            copy.content = Some(edit::Content::Text(if stops { objects::stopped(&id, text) } else { text }));
+            copy.content = Some(edit::Content::Text(if stops { stops::stopped(&id, text) } else { text }));
             response.copies.push(copy);
         }
     }

@@ -4,7 +4,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_flags::objects::{self, Id, Index, REST};
+use meridian_flags::formats;
+use meridian_flags::objects::{self, Id, REST};
 use meridian_flags::pins::lifted;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Release, Role};
@@ -75,7 +76,7 @@ pub(super) async fn compare_objects(
     let source = find_release(caller, &from_at, 0)?;
     let destination = newest(caller, &to_at)?;
     let to = match &destination {
-        None => Arc::new(Index::empty(source.format)),
+        None => Arc::new(formats::empty_index(source.format)),
         Some(release) if release.format == source.format => index(caller, release).await?,
         Some(release) => {
             return Err(Status::invalid_argument(format!(

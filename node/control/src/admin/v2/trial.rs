@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_evaluation::trial::{self, Surroundings};
-use meridian_flags::objects::{self, Index};
+use meridian_flags::{edits, formats, objects};
 use meridian_proto::admin_v2::{Trial, TryUserRequest, TryUserResponse};
 use meridian_serve::grpc::lookup;
 use meridian_serve::objects::QuestionError;
@@ -35,7 +35,7 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
             response.version = release.version;
             index(caller, &release).await?
         }
-        (None, Some(format)) => Arc::new(Index::empty(format)),
+        (None, Some(format)) => Arc::new(formats::empty_index(format)),
         (None, None) => return Err(status::nothing_published(&at)),
     };
     let changes = write::changes(unpublished)?;
@@ -52,8 +52,8 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
         let changed = if changes.is_empty() {
             None
         } else {
-            let document = objects::edit(&published, &resolve_changes(changes, &[&published], &old)?)?;
-            Some(Index::new(published.format(), document).map_err(objects::ObjectError::from)?)
+            let document = edits::edit(&published, &resolve_changes(changes, &[&published], &old)?)?;
+            Some(formats::index(published.format(), document).map_err(objects::ObjectError::from)?)
         };
         let documents = [Some(&*published), changed.as_ref()];
         let id =

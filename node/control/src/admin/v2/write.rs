@@ -1,7 +1,7 @@
 //! Translates `Write` and its answer.
 
+use meridian_flags::findings::rule;
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::formats::rule;
 use meridian_model::Format;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::IdHashes;

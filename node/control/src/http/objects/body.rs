@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::fmt;
 
 use bytes::Bytes;
+use meridian_flags::findings::rule;
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::formats::rule;
 use meridian_proto::admin::ObjectChange;
 use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin_v2::edit::Content;

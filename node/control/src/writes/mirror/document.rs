@@ -6,9 +6,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use meridian_flags::formats::{self, rule};
-use meridian_flags::objects::{Connection, Index, Object, abandonment, is_inverted, is_running_experiment};
+use meridian_flags::findings::rule;
+use meridian_flags::formats;
+use meridian_flags::objects::{Connection, Index, Object};
 use meridian_flags::pins::is_switched_here;
+use meridian_flags::stops::{abandonment, is_inverted, is_running_experiment};
 use meridian_model::facts::Origin;
 use meridian_model::mirror::Mirror;
 use meridian_model::pin::Numbered;
@@ -64,7 +66,7 @@ pub(super) async fn read_sent(
     let content = content.slice_ref(without_byte_order_mark(content));
     let index = documents.run(move || {
         let is_json = formats::check(Format::Json, &content).is_accepted();
-        Ok(is_json.then(|| Index::new(format, content).ok()).flatten())
+        Ok(is_json.then(|| formats::index(format, content).ok()).flatten())
     });
     Ok(Sent::Invalid(hold, index.await?.map(Arc::new)))
 }

@@ -3,11 +3,11 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_flags::formats::Options;
-use meridian_flags::objects::{
-    Change, Id, Index, ObjectError, Resumption, Rewording, differs_only_in_switch,
-};
+use meridian_flags::edits::{Change, Rewording};
+use meridian_flags::formats::{self, Options};
+use meridian_flags::objects::{Id, Index, ObjectError};
 use meridian_flags::pins::{Layer, lifted, stop_of};
+use meridian_flags::stops::{Resumption, differs_only_in_switch};
 use meridian_model::facts::Origin;
 use meridian_model::pin::Numbered;
 use meridian_model::published::{Publication, flag_hash};
@@ -80,7 +80,7 @@ pub(super) async fn derive(
             return Err(WriteError::Invalid(text));
         }
         (Some(index), _) => index,
-        (None, Some(format)) => Arc::new(Index::empty(format)),
+        (None, Some(format)) => Arc::new(formats::empty_index(format)),
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
     let settled = documents.base_index(bases.settled).await?;

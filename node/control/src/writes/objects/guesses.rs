@@ -2,10 +2,12 @@
 
 use std::time::Duration;
 
-use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{Change, Id, SafeValue, Stop};
+use meridian_flags::edits::Change;
+use meridian_flags::findings::{Finding, rule};
+use meridian_flags::objects::{Id, SafeValue};
 use meridian_flags::pins::{held, stop_of};
 use meridian_flags::retreat::known_safe_value;
+use meridian_flags::stops::Stop;
 use meridian_model::queue::ObjectChange;
 use meridian_model::{Shown, Version};
 use meridian_proto::documents::SAFE_VALUE;

@@ -2,8 +2,9 @@
 
 use std::sync::Arc;
 
-use meridian_flags::objects::{Id, SafeValue, changed_ids, differs_only_in_switch};
+use meridian_flags::objects::{Id, SafeValue, changed_ids};
 use meridian_flags::pins::Stops;
+use meridian_flags::stops::differs_only_in_switch;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};
 use meridian_proto::rule::STOP_PREFIX;

@@ -4,11 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_flags::formats::{Finding, rule};
-use meridian_flags::objects::{
-    Change, Id, Index, Resumption, SafeValue, has_other_form, published_in, resolve,
-};
+use meridian_flags::edits::Change;
+use meridian_flags::findings::{Finding, rule};
+use meridian_flags::objects::{Id, Index, SafeValue, has_other_form, resolve};
 use meridian_flags::pins::{held, stop_of};
+use meridian_flags::stops::{Resumption, published_in};
 use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
 use meridian_model::queue::{Intent, ObjectChange, QueuedChange};

@@ -1,6 +1,6 @@
 //! Finds the undo of what a running rollout carries. In the queue it would wait until all regions have the mistake.
 
-use meridian_flags::formats::{Finding, rule};
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{differs_in_value, resolve};
 use meridian_model::Shown;
 use meridian_model::queue::ObjectChange;

@@ -1,6 +1,6 @@
 //! Words the warnings about pins.
 
-use meridian_flags::formats::{Finding, rule};
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, Index, REST};
 use meridian_flags::pins::{Effect, OtherItem, PinHit, Ruling};
 use meridian_model::bounds::MAX_PINS;

@@ -4,7 +4,7 @@
 
 use std::collections::BTreeMap;
 
-use meridian_flags::formats::{Finding, rule};
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::Id;
 use meridian_flags::pins::stop_of;
 use meridian_model::facts::{DroppedChange, Origin};

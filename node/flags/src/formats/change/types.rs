@@ -4,9 +4,10 @@ use std::collections::HashMap;
 
 use meridian_model::document::Format;
 
-use crate::formats::json::{Kind, Node};
-use crate::formats::path::Path;
-use crate::formats::{Finding, dialect, rule};
+use crate::findings::{Finding, rule};
+use crate::formats::dialect;
+use crate::json::path::Path;
+use crate::json::{Kind, Node};
 use crate::objects::Index;
 use crate::objects::outline::{Outline, Outlined};
 
@@ -93,6 +94,7 @@ impl<'a> Search<'a> {
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
+    use crate::formats;
 
     #[test]
     fn only_values_that_applications_parse_must_keep_their_type() {
@@ -122,7 +124,7 @@ mod tests {
             let [old, new] = [old, new].map(|value| document.replace('X', value));
             let found = changed_types(format, old.as_bytes(), new.as_bytes());
             assert_eq!(Vec::from_iter(found.iter().map(|it| it.path.as_str())), expected, "{old} to {new}");
-            let [old, new] = [old, new].map(|document| Index::new(format, document.into()).unwrap());
+            let [old, new] = [old, new].map(|document| formats::index(format, document.into()).unwrap());
             assert_eq!(changed_types_of_indexed(&old, &new), found);
         }
     }

@@ -7,9 +7,10 @@ use std::collections::BTreeMap;
 use meridian_model::bounds::max_derived_bytes;
 
 use super::expression::Expression;
-use crate::formats::json::Node;
-use crate::formats::path::Path;
-use crate::formats::{Findings, Severity, rule};
+use crate::findings::{Severity, rule};
+use crate::formats::Findings;
+use crate::json::Node;
+use crate::json::path::Path;
 
 /// The 127 levels of a document, less the three around a flag's rule.
 const MAX_LEVELS: usize = 124;

@@ -6,8 +6,8 @@ use std::fmt;
 
 use serde::de::{Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 
-use crate::formats::json::{Key, Node};
-use crate::formats::path::Path;
+use crate::json::path::Path;
+use crate::json::{Key, Node};
 
 pub(crate) enum Expression<'a> {
     Null,

@@ -5,9 +5,10 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::evaluators::Evaluators;
-use super::expression::Expression::{self, Bool, Float, Integer, List, Null, Object, Text};
-use crate::formats::path::{Path, Quoted};
-use crate::formats::{Findings, rule};
+use crate::findings::rule;
+use crate::formats::Findings;
+use crate::formats::flagd::expression::Expression::{self, Bool, Float, Integer, List, Null, Object, Text};
+use crate::json::path::{Path, Quoted};
 
 /// Providers skip a `fractional` whose weights add up to more.
 const MAX_TOTAL_WEIGHT: i64 = i32::MAX as i64;

@@ -5,12 +5,12 @@ use meridian_model::document::Format;
 use super::expression::Expression;
 use super::is_nested_flag;
 use super::target::Target;
-use crate::formats::json::{Kind, Members, Node};
-use crate::formats::path::Path;
 use crate::formats::slips::Stray;
+use crate::json::path::Path;
+use crate::json::text::{rewrite, rewrite_named};
+use crate::json::{Kind, Members, Node};
 use crate::objects::payload::{Selection, filter};
 use crate::objects::scan::{Extras, Scan};
-use crate::objects::text::{rewrite, rewrite_named};
 use crate::objects::{Connection, TooManyObjects, Type};
 
 pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {

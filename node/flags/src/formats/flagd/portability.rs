@@ -1,9 +1,9 @@
 //! Finds what costs a typed provider the whole set, although the providers for Python and Node read it.
 
+use crate::findings::rule::DOCUMENT_NOT_PORTABLE;
 use crate::formats::Findings;
-use crate::formats::json::{Kind, Members, Node, find};
-use crate::formats::path::Path;
-use crate::formats::rule::DOCUMENT_NOT_PORTABLE;
+use crate::json::path::Path;
+use crate::json::{Kind, Members, Node, find};
 
 /// The defaults of Jackson, with which the provider for Java parses.
 const MAX_NAME_CHARACTERS: usize = 50_000;

@@ -4,11 +4,13 @@
 mod conditions;
 
 use super::stop;
-use crate::formats::json::{self, Node};
-use crate::objects::text::quoted;
+use crate::json::text::quoted;
+use crate::json::{self, Node};
 use crate::objects::{Index, Type};
-use crate::rules::grammar::{Grammar, Pair, Source, Writing, as_in, compact, is_version, list, set, text};
-use crate::rules::{Abilities, Flag, Kind, Part, Rule, State, Test, ValueType, Variant};
+use crate::rule_model::grammar::{
+    Grammar, Pair, Source, Writing, as_in, compact, is_version, list, set, text,
+};
+use crate::rule_model::{Abilities, Flag, Kind, Part, Rule, State, Test, ValueType, Variant};
 use conditions::{operation, variable};
 
 pub(super) static GRAMMAR: Grammar = Grammar {

@@ -6,11 +6,11 @@ use std::borrow::Cow;
 
 use meridian_model::Shown;
 
-use crate::formats::dialect::{Stopping, Targets};
-use crate::formats::json::{Kind, Members, Node, find};
-use crate::objects::stop::{ADDED_VARIANT, Forcing, SafeValue};
+use crate::formats::safe_value;
+use crate::json::text::{canonical, quoted, rewrite};
+use crate::json::{Kind, Members, Node, find};
+use crate::objects::stop::{ADDED_VARIANT, Forcing, SafeValue, Stopping, Targets};
 use crate::objects::switch::Position;
-use crate::objects::text::{canonical, quoted, rewrite};
 
 const TARGETING: &str = "targeting";
 const VARIANTS: &str = "variants";
@@ -108,7 +108,7 @@ fn safe_value(flag: Node<'_>) -> Option<SafeValue> {
 
 fn named_value(flag: Node<'_>, word: &str) -> Result<SafeValue, String> {
     let variants = variants(flag);
-    let json = SafeValue::parse(word).map(|value| value.json);
+    let json = safe_value::parse(word).map(|value| value.json);
     let named = variants.iter().find(|it| it.variant.as_deref() == Some(word));
     let found = named.or_else(|| variants.iter().find(|it| Some(&it.json) == json.as_ref())).cloned();
     // A flag that is on or off may have only one of the two variants, as a stub does.

@@ -5,10 +5,11 @@
 
 use std::borrow::Cow;
 
-use crate::formats::json::{Kind, Members, Node, find};
-use crate::formats::path::{Path, Quoted};
+use crate::findings::rule;
+use crate::formats::Findings;
 use crate::formats::slips::resembles;
-use crate::formats::{Findings, rule};
+use crate::json::path::{Path, Quoted};
+use crate::json::{Kind, Members, Node, find};
 
 const METADATA: &str = "metadata";
 const ID: &str = "flagSetId";

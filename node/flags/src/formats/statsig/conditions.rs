@@ -5,10 +5,11 @@ use std::borrow::Cow;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::project::{CONDITIONS, Project};
-use crate::formats::json::{Kind, Node, find};
-use crate::formats::path::{Path, Quoted};
-use crate::formats::{Findings, rule};
-use crate::rules::countries;
+use crate::findings::rule;
+use crate::formats::Findings;
+use crate::json::path::{Path, Quoted};
+use crate::json::{Kind, Node, find};
+use crate::rule_model::countries;
 
 /// The types that compare a field of the user or of the environment.
 const WITH_FIELD: [&str; 4] = ["environment_field", "ip_based", "ua_based", "user_field"];

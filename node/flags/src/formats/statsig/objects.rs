@@ -8,10 +8,10 @@ use sha2::Digest as _;
 
 use super::project::{CONDITIONS, Link, OVERRIDE_RULES, Project, Rule};
 use super::stop::has_holdout;
-use crate::formats::json::{Members, Node, find};
-use crate::formats::path::Path;
+use crate::json::path::Path;
+use crate::json::text::Layout;
+use crate::json::{Members, Node, find};
 use crate::objects::scan::{Extras, Scan};
-use crate::objects::text::Layout;
 use crate::objects::{Connection, Id, Index, Object, REST, Reference, TooManyObjects, Type};
 
 /// Statsig's entities are single words. A longer one would inflate every list.

@@ -6,11 +6,11 @@ use std::collections::{BTreeMap, HashMap, HashSet};
 use meridian_model::document::Format;
 
 use super::project::{CONDITIONS, OVERRIDE_RULES, Rule};
-use crate::formats::json::{Kind, Node, find};
 use crate::formats::slips::{Stray, resembles};
+use crate::json::text::{quoted, rewrite};
+use crate::json::{Kind, Node, find};
 use crate::objects::Type;
 use crate::objects::payload::{Selection, filter};
-use crate::objects::text::{quoted, rewrite};
 
 const OVERRIDES: &str = "overrides";
 const CLIENT_KEYS: &str = "sdk_keys_to_app_ids";

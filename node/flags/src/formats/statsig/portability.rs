@@ -4,10 +4,10 @@
 //! cause in what they serve, so it must agree with `node/serve/src/protocols/statsig`.
 
 use super::project::CONDITIONS;
-use crate::formats::json::{Kind, Members, Node};
-use crate::formats::path::Path;
-use crate::formats::rule::DOCUMENT_NOT_PORTABLE;
+use crate::findings::rule::DOCUMENT_NOT_PORTABLE;
 use crate::formats::{Findings, MAX_PORTABLE_LEVELS};
+use crate::json::path::Path;
+use crate::json::{Kind, Members, Node};
 
 /// The project and a map.
 const LEVELS_AROUND_ENTRY: usize = 2;

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 
 use meridian_model::document::Format;
 
-use crate::formats::graph::{Connection, Type};
-use crate::formats::json::{Kind, Node, find};
-use crate::formats::path::Path;
+use crate::json::path::Path;
+use crate::json::{Kind, Node, find};
+use crate::objects::{Connection, Type};
 
 pub(super) const CONDITIONS: &str = "condition_map";
 pub(super) const OVERRIDE_RULES: &str = "override_rules";

@@ -6,11 +6,12 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::SPECS;
 use super::project::{CONDITIONS, Link, OVERRIDE_RULES, Project, Rule};
-use crate::formats::graph::{Connection, Type};
-use crate::formats::json::{Node, find};
-use crate::formats::path::{Path, Quoted};
+use crate::findings::rule;
+use crate::formats::Findings;
 use crate::formats::slips::resembles;
-use crate::formats::{Findings, rule};
+use crate::json::path::{Path, Quoted};
+use crate::json::{Node, find};
+use crate::objects::{Connection, Type};
 
 const GATES: &str = "feature_gates";
 const HOLDOUT: &str = "holdout";

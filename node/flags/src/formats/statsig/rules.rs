@@ -6,15 +6,14 @@ mod conditions;
 
 use std::collections::HashMap;
 
-use crate::formats::json::{self, Node, find};
-use crate::objects::text::{canonical, quoted};
+use crate::json::text::{canonical, quoted};
+use crate::json::{self, Node, find};
 use crate::objects::{Connection, Id, Index, Type};
-use crate::rules::grammar::{
+use crate::rule_model::grammar::{
     Grammar, OFF, ON, Pair, Source, Writing, as_in, compact, detail, is_version, items, list, list_of_texts,
-    salt, set, text,
+    salt, set, text, word,
 };
-use crate::rules::words::word;
-use crate::rules::{Abilities, Flag, Kind, Rule, State, Test, ValueType, Variant};
+use crate::rule_model::{Abilities, Flag, Kind, Rule, State, Test, ValueType, Variant};
 
 pub(super) static GRAMMAR: Grammar = Grammar {
     abilities: Abilities {

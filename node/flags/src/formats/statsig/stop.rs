@@ -2,12 +2,12 @@
 //!
 //! A disabled spec keeps its holdouts and overrides (ADR 0006). Nodes serve one with a stop's record without them.
 
-use crate::formats::dialect::{Experiments, Stopping, Targets};
-use crate::formats::json::{Kind, Members, Node, find};
-use crate::objects::stop::{Forcing, STOP_RECORD, SafeValue};
+use crate::formats::safe_value;
+use crate::json::{Kind, Members, Node, find};
+use crate::objects::stop::{Experiments, Forcing, SafeValue, Stopping, Targets};
 use crate::objects::switch::Position;
-use crate::objects::{Connection, Index, Object, Type};
-use crate::rules::grammar::set;
+use crate::objects::{Connection, Index, Object, STOP_RECORD, Type};
+use crate::rule_model::grammar::set;
 
 const DEFAULT: &str = "defaultValue";
 const ACTIVE: &str = "isActive";
@@ -71,7 +71,7 @@ fn named_value(spec: Node<'_>, word: &str) -> Result<SafeValue, String> {
     if spec.member(DEFAULT).is_some_and(|default| default.kind() == Kind::Bool) {
         return SafeValue::of_switch(word);
     }
-    let object = SafeValue::parse(word).filter(|value| value.json.starts_with('{'));
+    let object = safe_value::parse(word).filter(|value| value.json.starts_with('{'));
     object.ok_or_else(|| r#"a JSON object, such as {"limit": 0}"#.to_owned())
 }
 

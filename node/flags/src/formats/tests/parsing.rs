@@ -2,7 +2,6 @@
 
 use std::path::{Path as FilePath, PathBuf};
 
-use super::json::Node;
 use super::*;
 
 fn assert_same_values(by_table: Node<'_>, by_serde: Node<'_>) {
@@ -24,7 +23,7 @@ fn assert_same_values(by_table: Node<'_>, by_serde: Node<'_>) {
 /// Returns whether the document is JSON.
 fn compare(document: &[u8]) -> bool {
     let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
-    let Some(parsed) = json::parse(document, &mut Findings::new(options, &|_| true)) else { return false };
+    let Some(parsed) = syntax::parse(document, &mut Findings::new(options, &|_| true)) else { return false };
     assert_same_values(parsed.root(), Node::checked(document));
     for format in Format::ALL {
         let [by_table, by_serde] = [parsed.root(), Node::checked(document)].map(|root| {

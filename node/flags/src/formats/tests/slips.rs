@@ -4,9 +4,11 @@ use meridian_model::Targets;
 use serde_json::json;
 
 use super::*;
+use crate::edits::{self, Change};
+use crate::formats;
 use crate::formats::slips::resembles;
+use crate::objects::Index;
 use crate::objects::payload::Selection;
-use crate::objects::{self, Change, Index};
 
 const SECRET_FLAG: &str = r#"{"state": "ENABLED", "variants": {"on": "secret"}}"#;
 
@@ -18,8 +20,7 @@ fn payload(index: &Index) -> String {
 fn change(old: &Index, id: &str, change: Change) -> (Vec<String>, Index) {
     let changes = [(id.into(), change)];
     let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
-    let (new, warnings) =
-        objects::check(old, &changes, objects::edit(old, &changes).unwrap(), options).unwrap();
+    let (new, warnings) = edits::check(old, &changes, edits::edit(old, &changes).unwrap(), options).unwrap();
     (warnings.iter().map(|finding| format!("{} {}", finding.rule, finding.message)).collect(), new)
 }
 
@@ -27,10 +28,10 @@ fn change(old: &Index, id: &str, change: Change) -> (Vec<String>, Index) {
 fn check_slips(format: Format, document: &str, id: &str, rows: &[(&str, &str, &[&str])]) {
     check_edits(format, document, rows);
     for (pointer, value, _) in rows {
-        let index = Index::new(format, edited(document, pointer, Some(value)).into()).unwrap();
+        let index = formats::index(format, edited(document, pointer, Some(value)).into()).unwrap();
         let payload = payload(&index);
         assert!(!payload.contains("secret"), "{pointer}: {payload}");
-        let part = Index::new(format, payload.into()).unwrap();
+        let part = formats::index(format, payload.into()).unwrap();
         assert!(part.get(id).is_some() && check(format, part.document()).is_accepted(), "{pointer}");
         for object in index.objects().iter().filter(|object| object.enabled.is_some()) {
             let (_, switched) = change(&index, &object.id, Change::Switch(false));
@@ -113,7 +114,7 @@ fn flagd_slip_is_named_and_reaches_no_other_target() {
 
     let own = edited(&set, "/office", Some(r#"{"state": "Ohio"}"#));
     assert_eq!(check(Format::Flagd, own.as_bytes()).findings(), []);
-    assert!(payload(&Index::new(Format::Flagd, own.into()).unwrap()).contains("Ohio"));
+    assert!(payload(&formats::index(Format::Flagd, own.into()).unwrap()).contains("Ohio"));
 }
 
 #[test]
@@ -166,8 +167,8 @@ fn change_that_misses_the_switch_warns_of_its_own_slip_only() {
         found(Format::Json, entries.to_string().as_bytes()),
         ["warning json/not-a-switch $.slip.enabled"]
     );
-    let entries = Index::new(Format::Json, entries.to_string().into()).unwrap();
-    let project = Index::new(Format::Statsig, edited(PROJECT, "/id_list", Some("{}")).into()).unwrap();
+    let entries = formats::index(Format::Json, entries.to_string().into()).unwrap();
+    let project = formats::index(Format::Statsig, edited(PROJECT, "/id_list", Some("{}")).into()).unwrap();
     let merge = |json: &'static str| Change::Merge(json.into());
     for (index, id, how, expected) in [
         (&entries, "entry/pay", merge(r#"{"enabled": false}"#), None),

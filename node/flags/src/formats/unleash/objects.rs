@@ -4,12 +4,12 @@
 use meridian_model::document::Format;
 
 use super::{ABOUT_DOWNLOAD, SEGMENTS, items};
-use crate::formats::json::{Members, Node, find};
-use crate::formats::path::Path;
 use crate::formats::slips::Stray;
+use crate::json::path::Path;
+use crate::json::text::{rewrite, rewrite_named};
+use crate::json::{Members, Node, find};
 use crate::objects::payload::Selection;
 use crate::objects::scan::{Extras, Scan};
-use crate::objects::text::{rewrite, rewrite_named};
 use crate::objects::{Connection, Id, TooManyObjects, Type};
 
 pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), TooManyObjects> {

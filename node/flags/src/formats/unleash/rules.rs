@@ -4,15 +4,14 @@
 mod constraints;
 
 use super::{SEGMENTS, is_time};
-use crate::formats::json::{Node, find};
-use crate::objects::text::quoted;
+use crate::json::text::quoted;
+use crate::json::{Node, find};
 use crate::objects::{Id, Index, Type};
-use crate::rules::grammar::{
+use crate::rule_model::grammar::{
     Grammar, Pair, Renumbering, Source, Writing, as_in, compact, condition, detail, is_version, items, list,
-    list_of_texts, set, text, texts,
+    list_of_texts, set, text, texts, word,
 };
-use crate::rules::words::word;
-use crate::rules::{Abilities, Flag, Kind, Rule, State, Takes, Test, ValueType};
+use crate::rule_model::{Abilities, Flag, Kind, Rule, State, Takes, Test, ValueType};
 
 pub(super) static GRAMMAR: Grammar = Grammar {
     abilities: Abilities {

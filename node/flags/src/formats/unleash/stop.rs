@@ -1,11 +1,11 @@
 //! Stops a feature: it is off. A feature whose safe value is true is on, with one strategy for all users.
 
-use crate::formats::dialect::{Stopping, Targets};
-use crate::formats::json::{Members, Node, find};
-use crate::objects::stop::{Forcing, STOP_RECORD, SafeValue};
+use crate::json::text::canonical;
+use crate::json::{Members, Node, find};
+use crate::objects::STOP_RECORD;
+use crate::objects::stop::{Forcing, SafeValue, Stopping, Targets};
 use crate::objects::switch::Position;
-use crate::objects::text::canonical;
-use crate::rules::grammar::{as_in, set};
+use crate::rule_model::grammar::{as_in, set};
 
 const STRATEGIES: &str = "strategies";
 const DEPENDENCIES: &str = "dependencies";

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use super::{RULES, items};
-use crate::formats::json::{Kind, Members, Node, find};
-use crate::formats::path::{Path, Quoted};
+use crate::findings::rule;
+use crate::formats::Findings;
 use crate::formats::slips::meant;
-use crate::formats::{Findings, rule};
+use crate::json::path::{Path, Quoted};
+use crate::json::{Kind, Members, Node, find};
 
 /// The strategies that SDKs bring along, each with the parameter that selects its users.
 const STRATEGIES: [(&str, Parameter); 8] = [

@@ -5,10 +5,12 @@ use meridian_model::credential::Targets;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::edits::{self, Change};
+use crate::findings::Finding;
 use crate::formats::change::{Accepted, Content};
-use crate::formats::{self, Finding, Options};
+use crate::formats::{self, Options};
 use crate::objects::payload::Selection;
-use crate::objects::{self, Change, Index, ObjectError, changed_ids};
+use crate::objects::{Index, ObjectError, changed_ids};
 
 fn document() -> Value {
     json!({
@@ -32,13 +34,13 @@ fn document() -> Value {
 }
 
 fn index(document: &Value) -> Index {
-    Index::new(Format::Unleash, document.to_string().into()).unwrap()
+    formats::index(Format::Unleash, document.to_string().into()).unwrap()
 }
 
 fn changed(old: &Index, id: &str, change: Change) -> Result<(Value, Vec<Finding>), ObjectError> {
     let changes = [(id.into(), change)];
     let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
-    let (new, warnings) = objects::check(old, &changes, objects::edit(old, &changes)?, options)?;
+    let (new, warnings) = edits::check(old, &changes, edits::edit(old, &changes)?, options)?;
     Ok((serde_json::from_slice(new.document()).unwrap(), warnings))
 }
 

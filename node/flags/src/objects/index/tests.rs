@@ -5,7 +5,8 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
-use crate::objects::text::entries;
+use crate::formats;
+use crate::json::text::entries;
 
 /// Few names, so that objects refer to each other, and lists have a name twice. The last makes too long an id.
 fn name(number: usize) -> String {
@@ -85,12 +86,12 @@ proptest! {
     ) {
         for format in Format::ALL {
             let mut document = json!({});
-            let mut old = Index::empty(format);
+            let mut old = formats::empty_index(format);
             for changes in &edits {
                 changes.iter().for_each(|(action, numbers)| change(format, &mut document, *action, *numbers));
                 let text = Bytes::from(if is_indented { format!(" {document:#}\n") } else { document.to_string() });
                 let new = old.edited(text.clone()).unwrap();
-                prop_assert!(new == Index::new(format, text).unwrap(), "{:?} after {:?}", new.document, old.document);
+                prop_assert!(new == formats::index(format, text).unwrap(), "{:?} after {:?}", new.document, old.document);
 
                 let root = new.root();
                 prop_assert_eq!(texts(root.entries()), texts(root.node.members()));
@@ -115,7 +116,7 @@ fn edit_scans_only_the_changed_object() {
         (Format::Flagd, r#"{"flags":{"a":{"v":1},"b":{}}}"#),
         (Format::Unleash, r#"{"features":[{"name":"a","v":1},{"name":"b"}]}"#),
     ] {
-        let old = Index::new(format, document.into()).unwrap();
+        let old = formats::index(format, document.into()).unwrap();
         let new = old.edited(document.replace('1', "22").into()).unwrap();
         let shared = old.objects.iter().zip(&new.objects).map(|(old, new)| Id::ptr_eq(&old.id, &new.id));
         assert_eq!(Vec::from_iter(shared), [false, true], "{format}");
@@ -125,7 +126,7 @@ fn edit_scans_only_the_changed_object() {
 
 #[test]
 fn text_that_is_not_json_has_no_objects() {
-    let old = Index::new(Format::Flagd, r#"{"flags":{"a":{}}}"#.into()).unwrap();
+    let old = formats::index(Format::Flagd, r#"{"flags":{"a":{}}}"#.into()).unwrap();
     let cut = (0..old.document.len()).map(|bytes| old.document.slice(..bytes));
     let others =
         [r#"{"flags":{"a":{},}}"#, r#"{"flags":{"a":{}]}"#, r#"{"flags":{"a":{}}}}"#, r#"{"flags":{1:{}}}"#];

@@ -4,11 +4,9 @@ use std::collections::BTreeSet;
 
 use meridian_model::Shown;
 use meridian_model::credential::Targets;
-use meridian_model::document::Format;
 
 use super::{Selection, members};
-use crate::formats::json::Node;
-use crate::formats::{Finding, dialect, rule};
+use crate::findings::{Finding, rule};
 use crate::objects::{Index, REST};
 
 /// Targets without a key that a review covers. Each may reach the whole document, which can name thousands.
@@ -16,11 +14,6 @@ const MAX_UNBOUND_TARGETS: usize = 64;
 
 /// Further warnings of a rule are only counted, as in validation.
 const MAX_WARNINGS: usize = 10;
-
-/// A text search that spares most publishes an index.
-pub fn may_name_targets(format: Format, document: &[u8]) -> bool {
-    (dialect(format).may_name_targets)(Node::checked(document).text())
-}
 
 /// Warns about each object that a reference brings into a payload that did not have it.
 pub fn pulled_in(old: Option<&Index>, new: &Index, bound: &BTreeSet<String>) -> Vec<Finding> {
@@ -45,7 +38,7 @@ pub fn pulled_in(old: Option<&Index>, new: &Index, bound: &BTreeSet<String>) -> 
 
 /// Warns about each bound target without an object.
 pub fn empty_targets(index: &Index, bound: &BTreeSet<String>) -> Vec<Finding> {
-    let hint = dialect(index.format()).target_hint;
+    let hint = index.structure().target_hint;
     let empty = bound.iter().filter(|target| members(index, target).next().is_none());
     warnings(rule::TARGET_EMPTY, empty, |target| {
         ("$".to_owned(), format!("a key is bound to target {}, which has no object: {hint}", Shown(target)))

@@ -6,6 +6,7 @@ use proptest::prelude::*;
 use serde_json::{Value, json};
 
 use super::*;
+use crate::findings::Finding;
 use crate::formats;
 
 const APPS: [&str; 3] = ["web", "iOS \"ä\"", "backoffice"];
@@ -86,7 +87,7 @@ fn flagd(graph: &Graph) -> Value {
 }
 
 fn index(format: Format, document: &Value) -> Index {
-    Index::new(format, format!("{document:#}").into()).unwrap()
+    formats::index(format, format!("{document:#}").into()).unwrap()
 }
 
 fn payload(index: &Index, apps: &[&str]) -> String {
@@ -109,7 +110,7 @@ proptest! {
             prop_assert_eq!(&named, &needed, "{}", text);
             let is_valid = |document: &[u8]| formats::check(format, document).is_accepted();
             prop_assert!(is_valid(text.as_bytes()) || !is_valid(whole.document()));
-            let part = Index::new(format, text.into()).unwrap();
+            let part = formats::index(format, text.into()).unwrap();
             for object in part.objects() {
                 prop_assert_eq!(part.text(object), whole.text(whole.get(&object.id).unwrap()));
                 let ends = |index: &Index| Vec::from_iter(index.references_from(&object.id).iter().map(|it| it.to.clone()));
@@ -123,7 +124,7 @@ proptest! {
 
     #[test]
     fn payload_keeps_its_bytes_when_another_application_changes(mut graph in graphs()) {
-        let old = Index::new(Format::Statsig, statsig(&graph).to_string().into()).unwrap();
+        let old = formats::index(Format::Statsig, statsig(&graph).to_string().into()).unwrap();
         graph.push((2, vec![0]));
         let new = index(Format::Statsig, &statsig(&graph));
         prop_assert_eq!(payload(&old, &APPS[..1]), payload(&new, &APPS[..1]));
@@ -179,8 +180,7 @@ fn review_reports_first_pull_empty_targets_and_reach() {
     let [old, new] =
         [vec![], vec![1]].map(|needs| index(Format::Statsig, &statsig(&[(0, needs), (2, vec![])])));
     let bound = BTreeSet::from(["wbe".to_owned()]);
-    let messages =
-        |findings: Vec<formats::Finding>| Vec::from_iter(findings.into_iter().map(|it| it.message));
+    let messages = |findings: Vec<Finding>| Vec::from_iter(findings.into_iter().map(|it| it.message));
     assert_eq!(
         messages(pulled_in(Some(&old), &new, &bound)),
         ["keys of target web can read the rules of config/<1>, because gate/<0> refers to it"]
@@ -191,6 +191,9 @@ fn review_reports_first_pull_empty_targets_and_reach() {
         ["a key is bound to target wbe, which has no object: name it in `targetAppIDs`"]
     );
     assert_eq!(reached(&old, &new, &bound), ["web"]);
-    assert!(may_name_targets(Format::Statsig, new.document()));
-    assert!(!may_name_targets(Format::Statsig, br#"{"targetAppIDs": [ ], "a": {"targetAppIDs": null}}"#));
+    assert!(formats::may_name_targets(Format::Statsig, new.document()));
+    assert!(!formats::may_name_targets(
+        Format::Statsig,
+        br#"{"targetAppIDs": [ ], "a": {"targetAppIDs": null}}"#
+    ));
 }

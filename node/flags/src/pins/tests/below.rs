@@ -9,7 +9,9 @@ use meridian_model::facts::Origin;
 use super::documents::{VALUES, document};
 use super::environment::Environment;
 use super::law::{BUG, text};
-use crate::objects::{Change, Index, changed_ids};
+use crate::edits::Change;
+use crate::formats;
+use crate::objects::changed_ids;
 
 /// Replacements in a document that change no switch.
 const EDITS: [[&str; 2]; 9] = [
@@ -53,7 +55,7 @@ fn sequence(random: &mut Rng) -> Option<Result<(), String>> {
         random.choice(Vec::from_iter(EDITS.into_iter().filter(|[from, _]| first.contains(*from))))?;
     let mut texts = [first.replacen(from, to, 1), first];
     random.shuffle(&mut texts);
-    let [good, bad] = texts.map(|text| Arc::new(Index::new(format, text.into()).unwrap()));
+    let [good, bad] = texts.map(|text| Arc::new(formats::index(format, text.into()).unwrap()));
     let id = changed_ids(&good, &bad).pop()?.id;
     let object = good.get(&id)?;
     let flag = &random.choice(Vec::from_iter(good.nested_in(&id).chain([object])))?.id;

@@ -9,9 +9,11 @@ use meridian_model::published::Since;
 use meridian_model::queue::Intent;
 
 use super::{maker, writer};
+use crate::edits::Change;
 use crate::formats::Options;
-use crate::objects::{Change, Id, Index, Resumption, Stop};
+use crate::objects::{Id, Index};
 use crate::pins::*;
+use crate::stops::{Resumption, Stop};
 
 /// Each write returns `None` if it is refused.
 #[derive(Clone)]

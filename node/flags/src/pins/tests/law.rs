@@ -15,12 +15,11 @@ use serde_json::Value;
 
 use super::documents::{VALUES, document};
 use super::environment::Environment;
-use crate::formats::json::Node;
-use crate::objects::text::{Layout, quoted};
-use crate::objects::{
-    self, Change, Content, Id, Index, ObjectError, Rewording, STOP_RECORD, SafeValue, Stop, changed_ids,
-    why_no_flag, without_record,
-};
+use crate::edits::{self, Change, Content, Rewording};
+use crate::json::Node;
+use crate::json::text::{Layout, quoted};
+use crate::objects::{Id, Index, ObjectError, STOP_RECORD, SafeValue, changed_ids, why_no_flag};
+use crate::stops::{self, Stop, without_record};
 use crate::{formats, rules};
 
 /// The number of sequences.
@@ -104,13 +103,13 @@ fn law_of_a_stop_notices_planted_bugs() {
 fn edit_that_stops_and_copy_of_a_new_flag_give_the_value_of_a_stop() {
     let mut random = Rng::with_seed(1);
     for format in Format::ALL.into_iter().cycle().take(200) {
-        let old = Index::new(format, document(format, &mut random).into()).unwrap();
+        let old = formats::index(format, document(format, &mut random).into()).unwrap();
         for flag in old.objects() {
             let Ok(Some(stop)) = Stop::new(&old, &flag.id, None) else { continue };
             let json = Bytes::from(old.text(flag));
             let edit = Rewording { content: Content::Text(json.clone()), active: Some(false) };
-            for change in [Change::Reword(edit), Change::Put(objects::stopped(&flag.id, json))] {
-                let new = old.edited(objects::edit(&old, &[(flag.id.clone(), change)]).unwrap()).unwrap();
+            for change in [Change::Reword(edit), Change::Put(stops::stopped(&flag.id, json))] {
+                let new = old.edited(edits::edit(&old, &[(flag.id.clone(), change)]).unwrap()).unwrap();
                 assert_eq!(SafeValue::of(&new, &flag.id).as_ref(), Some(&stop.value), "{}", line(&new));
             }
         }
@@ -132,7 +131,7 @@ fn law_of_a_stop_holds_in_real_documents() {
     let files = files(std::env::var(DIRECTORY).unwrap().as_ref());
     for format in Format::ALL {
         let valid = files.iter().filter(|file| formats::check(format, file).is_accepted());
-        let pool = Vec::from_iter(valid.map(|file| Arc::new(Index::new(format, file.clone()).unwrap())));
+        let pool = Vec::from_iter(valid.map(|file| Arc::new(formats::index(format, file.clone()).unwrap())));
         let mut counts = Counts::new();
         for (seed, first) in (0..).zip(pool.iter().cycle().take(3 * pool.len())) {
             walk(seed, first, &pool, &mut counts).unwrap_or_else(|breach| panic!("{breach}"));
@@ -155,7 +154,7 @@ fn generated(seed: u64, sequences: u64) -> Result<Counts, String> {
         if random.u8(..8) == 0 {
             text = format!("{:#}", serde_json::from_str::<Value>(&text).unwrap());
         }
-        let first = Arc::new(Index::new(format, text.into()).unwrap());
+        let first = Arc::new(formats::index(format, text.into()).unwrap());
         pool.insert(0, first.clone());
         pool.truncate(DOCUMENTS_PER_FORMAT);
         walk(random.u64(..), &first, pool, &mut counts)?;

@@ -7,7 +7,8 @@ use super::documents::{choose, document};
 use super::environment::Environment;
 use super::law::{BUG, text};
 use super::*;
-use crate::objects::{Change, Id, SAFE_VALUE, edit};
+use crate::edits::{Change, edit};
+use crate::objects::{Id, SAFE_VALUE};
 use crate::retreat::Compass;
 use crate::rules;
 

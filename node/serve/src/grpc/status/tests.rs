@@ -1,6 +1,6 @@
 #![allow(clippy::unwrap_used)]
 
-use meridian_flags::formats::Severity;
+use meridian_flags::findings::Severity;
 use meridian_model::Format;
 
 use super::*;

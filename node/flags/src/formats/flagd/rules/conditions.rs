@@ -4,11 +4,11 @@ use std::borrow::Cow;
 use std::collections::HashSet;
 
 use super::GRAMMAR;
-use crate::formats::json::{Kind, Node};
+use crate::json::text::quoted;
+use crate::json::{Kind, Node};
 use crate::objects::Type;
-use crate::objects::text::quoted;
-use crate::rules::grammar::{Pair, compact, condition, list};
-use crate::rules::{Condition, Operator, Takes, Test};
+use crate::rule_model::grammar::{Pair, compact, condition, list};
+use crate::rule_model::{Condition, Operator, Takes, Test};
 
 /// A negative operator is its opposite inside of `!`. The word of a version has the comparison after a space.
 pub(super) const OPERATORS: [(Operator, &str); 23] = [

@@ -1,11 +1,11 @@
 //! Statsig's conditions in the model of rules. The name of an attribute tells the type of its condition.
 
 use super::{GRAMMAR, USER_ID};
-use crate::formats::json::{Kind, Members, Node, find};
-use crate::objects::text::quoted;
+use crate::json::text::quoted;
+use crate::json::{Kind, Members, Node, find};
 use crate::objects::{Index, Type};
-use crate::rules::grammar::{Pair, as_in, condition, items, list, list_of_texts, set, text, texts};
-use crate::rules::{Case, Condition, Operator, Takes, Test, countries};
+use crate::rule_model::grammar::{Pair, as_in, condition, items, list, list_of_texts, set, text, texts};
+use crate::rule_model::{Case, Condition, Operator, Takes, Test, countries};
 
 pub(super) const OPERATORS: [(Operator, &str); 21] = [
     (Operator::IsOneOf, "any"),

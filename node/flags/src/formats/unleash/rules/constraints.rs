@@ -1,10 +1,10 @@
 //! Unleash's constraints as conditions of the model of rules.
 
 use super::GRAMMAR;
-use crate::formats::json::{Node, find};
-use crate::objects::text::quoted;
-use crate::rules::grammar::{Pair, condition, list, list_of_texts, set, text, texts};
-use crate::rules::{Case, Condition, Operator, Takes, Test};
+use crate::json::text::quoted;
+use crate::json::{Node, find};
+use crate::rule_model::grammar::{Pair, condition, list, list_of_texts, set, text, texts};
+use crate::rule_model::{Case, Condition, Operator, Takes, Test};
 
 /// A negative operator that has the word of its opposite is `inverted`.
 pub(super) const OPERATORS: [(Operator, &str); 21] = [

@@ -1,5 +1,11 @@
 //! Makes the next document from changes of objects. Every byte stays, except in the changed objects and in the
 //! conditions that only they use. The same changes of the same document always give the same bytes.
+//!
+//! An edit takes time and memory in proportion to the document's length, so call it where blocking is allowed.
+
+mod check;
+mod conditions;
+mod rewording;
 
 use std::borrow::Cow;
 use std::cmp::Reverse;
@@ -12,15 +18,17 @@ use meridian_model::document::Format;
 use meridian_model::queue::is_deletion;
 use meridian_proto::documents::ItemKey;
 
-use super::conditions::Conditions;
-use super::nested::{self, Nested};
-use super::scan::is_rest;
-use super::stop::{self, Stop};
-use super::switch::{self, Position};
-use super::text::{Layout, name_of, quoted, rewrite, splice};
-use super::{Content, Id, Index, ObjectError, REST, Resumption, Rewording, Type, rewording};
-use crate::formats::json::{Kind, Node, find};
-use crate::formats::{self, Finding, dialect, slips};
+use self::conditions::Conditions;
+use crate::findings::Finding;
+use crate::formats::{self, dialect, slips};
+use crate::json::text::{Layout, name_of, quoted, rewrite, splice};
+use crate::json::{Kind, Node, find};
+use crate::objects::nested::{self, Nested};
+use crate::objects::{Id, Index, ObjectError, Type, resolve, stop, switch};
+use crate::stops::{self, Resumption, Stop};
+
+pub use check::{check, effect};
+pub use rewording::{Content, Rewording};
 
 #[derive(Clone, Debug)]
 pub enum Change {
@@ -39,20 +47,6 @@ pub enum Change {
     Delete,
     /// The object as another document has it. Deletes an object that the other document lacks.
     AsIn(Arc<Index>),
-}
-
-/// The id that a name stands for: itself if it `exists`, or else the only `TYPE/NAME` that does.
-pub fn resolve(name: &str, exists: impl Fn(&str) -> bool) -> Result<Id, ObjectError> {
-    if exists(name) {
-        return Ok(name.into());
-    }
-    let mut ids = Vec::from(Type::NAMED.map(|of_type| of_type.id(name)));
-    ids.retain(|id| &**id != REST && exists(id));
-    match &ids[..] {
-        [] => Err(ObjectError::Unknown(name.to_owned())),
-        [id] => Ok(id.clone()),
-        _ => Err(ObjectError::Ambiguous(ids)),
-    }
 }
 
 impl Change {
@@ -106,7 +100,7 @@ fn choices(name: &str, document: &Index) -> Vec<Id> {
     ids.collect()
 }
 
-/// Returns the changed document, which is JSON and still needs [`check`](super::check). A switch, merge or
+/// Returns the changed document, which is JSON and still needs [`check()`]. A switch, merge or
 /// deletion of an object that the document lacks has no effect.
 pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectError> {
     // One flag may hold another, so each depth has a pass of its own.
@@ -128,6 +122,7 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
     let outlined = index.root();
     let root = outlined.node;
     let (parts, layout, format) = (outlined.entries(), Layout::of(root, index.format()), index.format());
+    let structure = index.structure();
     let container = |map: &str| {
         let present = find(&parts, map).filter(|map| map.kind() != Kind::Null);
         present.or_else(|| Node::of(dialect(format).empty).member(map)).unwrap_or(Node::of("{}"))
@@ -201,19 +196,19 @@ pub fn edit(index: &Index, changes: &[(Id, Change)]) -> Result<Bytes, ObjectErro
         } else {
             let rest = Node::of(new.as_deref().unwrap_or_default());
             let members = rest.members();
-            if rest.kind() != Kind::Object || members.iter().any(|(key, _)| !is_rest(format, key)) {
+            if rest.kind() != Kind::Object || members.iter().any(|(key, _)| !structure.is_rest(key)) {
                 return impossible("it is a JSON object with the top-level fields that hold no objects");
             }
             // Of two entries with one key, the later one counts.
             top_level.extend(
-                parts.iter().filter(|(key, _)| is_rest(format, key)).map(|(key, _)| (key.clone(), None)),
+                parts.iter().filter(|(key, _)| structure.is_rest(key)).map(|(key, _)| (key.clone(), None)),
             );
             top_level.extend(
                 members.iter().map(|(key, value)| (key.to_string().into(), Some(value.text().to_owned()))),
             );
         }
     }
-    maps.extend(dialect(format).conditions.as_ref().map(|shared| (shared.map, conditions.changes())));
+    maps.extend(structure.conditions.as_ref().map(|shared| (shared.map, conditions.changes())));
     for (key, values) in maps.into_iter().filter(|(_, values)| !values.is_empty()) {
         let item_key = format.type_in(key).and_then(Type::item_key);
         let map = container(key);
@@ -311,7 +306,7 @@ fn changed_text(
         Change::Reword(_) => old.map(|old| old.text().to_owned()),
         Change::Merge(json) => {
             let Some(old) = old else { return Ok(None) };
-            Some(stop::merge(
+            Some(stops::merge(
                 of_type,
                 old,
                 Node::of(&conditions.name(of_type, parse(id, json)?, object)),
@@ -322,13 +317,13 @@ fn changed_text(
         Change::Resume(resumption) => object.and_then(|object| resumption.text(index, object, layout)),
         Change::Switch(_) | Change::Stop => {
             let Some(old) = old else { return Ok(None) };
-            Position::of(of_type, old).ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
+            stops::position(of_type, old).ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
             let off = || switch::set(of_type, old, false, layout);
             match change {
                 Change::Switch(true) if stop::is_stub(old) => None,
-                Change::Switch(true) => Some(switch::enabled(of_type, old, layout)),
+                Change::Switch(true) => Some(stops::enabled(of_type, old, layout)),
                 Change::Switch(false) => Some(off()),
-                _ => stop::force(of_type, old, None, layout)
+                _ => stops::force(of_type, old, None, layout)
                     .filter(|forced| !stop::has_record(Node::of(forced)) || stop::has_record(old))
                     .or_else(|| Some(off())),
             }

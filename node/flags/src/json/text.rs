@@ -7,7 +7,7 @@ use meridian_model::bounds::max_derived_bytes;
 use meridian_model::document::Format;
 use meridian_proto::documents::ItemKey;
 
-use crate::formats::json::{Kind, Members, Node};
+use super::{Kind, Members, Node};
 
 /// Longer runs of whitespace are not copied, because they would multiply with the number of new lines.
 const MAX_INDENT_BYTES: usize = 64;
@@ -28,7 +28,7 @@ pub(crate) fn in_order(json: &str) -> String {
     canonical_at(Node::of(json), 0, false)
 }
 
-pub(super) fn canonical_at(node: Node<'_>, depth: usize, sorts: bool) -> String {
+pub(crate) fn canonical_at(node: Node<'_>, depth: usize, sorts: bool) -> String {
     match node.kind() {
         _ if depth == MAX_COMPARED_DEPTH => Layout::default().write(node.text()),
         Kind::Object => {
@@ -95,7 +95,7 @@ pub(crate) fn rewrite_named<'a>(
 }
 
 /// Like [`rewrite`], for a container whose entries are known.
-pub(super) fn rewrite_entries<'a>(
+pub(crate) fn rewrite_entries<'a>(
     container: Node<'a>,
     entries: &Members<'a>,
     mut change: impl FnMut(&str, Node<'a>) -> Option<Cow<'a, str>>,
@@ -167,10 +167,10 @@ pub(crate) struct Layout<'a> {
 }
 
 impl<'a> Layout<'a> {
-    pub(super) const INDENTED: Self = Self { line_end: "\n", indent: "  ", depth: 0, is_ordered: false };
+    pub(crate) const INDENTED: Self = Self { line_end: "\n", indent: "  ", depth: 0, is_ordered: false };
 
     /// The layout that the first member of a document has.
-    pub(super) fn of(root: Node<'a>, format: Format) -> Self {
+    pub(crate) fn of(root: Node<'a>, format: Format) -> Self {
         let one_line = Self { is_ordered: format == Format::Json, ..Self::default() };
         match first_gap(root).rsplit_once('\n') {
             Some((line, indent)) if indent.len() <= MAX_INDENT_BYTES => {
@@ -180,7 +180,7 @@ impl<'a> Layout<'a> {
         }
     }
 
-    pub(super) fn inner(self) -> Self {
+    pub(crate) fn inner(self) -> Self {
         Self { depth: self.depth + 1, ..self }
     }
 
@@ -230,7 +230,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Like [`Self::set`], for a container whose entries are known.
-    pub(super) fn set_entries(
+    pub(crate) fn set_entries(
         self,
         container: Node<'_>,
         entries: &Members<'_>,
@@ -253,7 +253,7 @@ impl<'a> Layout<'a> {
     }
 
     /// The value `new`, with the bytes of `old` wherever the two are equal.
-    pub(super) fn overwrite(self, old: Option<Node<'_>>, new: Node<'_>) -> String {
+    pub(crate) fn overwrite(self, old: Option<Node<'_>>, new: Node<'_>) -> String {
         let Some(old) = old.filter(|old| old.kind() == new.kind()) else { return self.write(new.text()) };
         match new.kind() {
             _ if old.text() == new.text() => old.text().to_owned(),
@@ -294,7 +294,7 @@ impl<'a> Layout<'a> {
     }
 
     /// Applies a JSON merge patch (RFC 7396).
-    pub(super) fn merge(self, old: Option<Node<'_>>, patch: Node<'_>) -> String {
+    pub(crate) fn merge(self, old: Option<Node<'_>>, patch: Node<'_>) -> String {
         if patch.kind() != Kind::Object {
             return self.overwrite(old, patch);
         }

@@ -3,18 +3,19 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::path::Path;
-use super::{Finding, Options, Report, Severity, rule};
+use super::{Options, Report};
+use crate::findings::{Finding, Severity, rule};
+use crate::json::path::Path;
 
 /// Further causes are only counted, because an author fixes a few and checks again. The bound is per rule, so
 /// that a flood of one mistake does not hide another.
 pub(super) const MAX_CAUSES_PER_RULE: usize = 10;
 
-pub(crate) struct Findings<'a> {
+pub(super) struct Findings<'a> {
     pub(super) options: Options<'a>,
     /// The member of a schema that is being checked. Equal messages about two members are two causes.
     pub(super) field: &'static str,
-    pub(crate) has_safe_values: bool,
+    pub(super) has_safe_values: bool,
     concerns: &'a dyn Fn(&Path<'_>) -> bool,
     causes: Vec<Cause>,
     /// Indexes into `causes`.
@@ -46,7 +47,7 @@ impl<'a> Findings<'a> {
     }
 
     /// Yields `items` until the check is cancelled.
-    pub(crate) fn until_cancelled<I: IntoIterator>(
+    pub(super) fn until_cancelled<I: IntoIterator>(
         &self,
         items: I,
     ) -> impl Iterator<Item = I::Item> + use<'a, I> {
@@ -58,7 +59,7 @@ impl<'a> Findings<'a> {
         self.add(Severity::Error, rule, path, message);
     }
 
-    pub(crate) fn warning(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
+    pub(super) fn warning(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
         self.add(Severity::Warning, rule, path, message);
     }
 

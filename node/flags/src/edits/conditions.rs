@@ -6,9 +6,9 @@ use std::collections::{BTreeMap, HashMap};
 
 use meridian_model::ids::Digest;
 
-use super::text::{Layout, canonical, quoted, splice};
-use super::{Index, Object, Type};
-use crate::formats::json::{Kind, Node};
+use crate::json::text::{Layout, canonical, quoted, splice};
+use crate::json::{Kind, Node};
+use crate::objects::{Index, Object, Type};
 
 /// Hex digits in a new key. A key that is taken grows until it is free.
 const KEY_DIGITS: usize = 12;

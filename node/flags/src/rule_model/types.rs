@@ -243,7 +243,7 @@ impl Flag {
         }
     }
 
-    pub(super) fn is_unchanged(&self, old: &Self) -> bool {
+    pub(crate) fn is_unchanged(&self, old: &Self) -> bool {
         let is_same = |(new, old): (&Rule, &Rule)| {
             new.id == old.id && new.has_conditions_of(old) && new.has_result_of(old)
         };

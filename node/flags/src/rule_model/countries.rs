@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use super::{Operator, Rule, Test};
-use crate::formats::path::Quoted;
+use crate::json::path::Quoted;
 
 /// The attribute that takes them.
 pub(crate) const ATTRIBUTE: &str = "country";
@@ -32,12 +32,12 @@ pub(crate) fn problem(text: &str) -> Option<String> {
 }
 
 /// The values of a condition that compares the country with a list.
-pub(super) fn listed(test: &Test) -> Option<&[String]> {
+pub(crate) fn listed(test: &Test) -> Option<&[String]> {
     let Test::Attribute { attribute, operator, values, .. } = test else { return None };
     (attribute == ATTRIBUTE && matches!(operator, Operator::IsOneOf | Operator::IsNoneOf)).then_some(values)
 }
 
-pub(super) fn named_in<'a>(rules: impl IntoIterator<Item = &'a Rule>) -> BTreeSet<&'a str> {
+pub(crate) fn named_in<'a>(rules: impl IntoIterator<Item = &'a Rule>) -> BTreeSet<&'a str> {
     let conditions = rules.into_iter().flat_map(|rule| &rule.conditions);
     conditions.filter_map(|condition| listed(&condition.test)).flatten().map(String::as_str).collect()
 }

@@ -9,9 +9,13 @@ pub(crate) use super::types::{OFF, ON};
 use meridian_model::ids::Digest;
 
 use super::{Condition, Flag, Kind, Operator, Rule, Takes, Test, ValueType};
-use crate::formats::json::{self, Node, find};
-use crate::objects::text::{Layout, canonical, quoted};
+use crate::json::path::Quoted;
+use crate::json::text::{Layout, canonical, quoted};
+use crate::json::{self, Node, find};
 use crate::objects::{Id, Index, Type};
+
+/// A longer value is cut, or called by the name of its variant.
+pub(crate) const MAX_VALUE_BYTES: usize = 40;
 
 pub(crate) struct Grammar {
     pub(crate) abilities: Abilities,
@@ -102,7 +106,7 @@ pub(crate) struct Source<'a> {
 }
 
 impl<'a> Source<'a> {
-    pub(super) fn new(
+    pub(crate) fn new(
         index: &'a Index,
         of_type: Type,
         name: &'a str,
@@ -137,7 +141,7 @@ pub(crate) struct Pair<'a> {
 }
 
 impl<'a> Writing<'a> {
-    pub(super) fn new(text: &'a str, old: &'a Flag, new: &'a Flag, seed: &'a str) -> Self {
+    pub(crate) fn new(text: &'a str, old: &'a Flag, new: &'a Flag, seed: &'a str) -> Self {
         let mut unused: HashMap<_, _> = old.rules.iter().map(|rule| &rule.id).zip(0..).collect();
         // Of two rules with one id, the second is new, so that it gets its own salt.
         let pair = |new: &'a Rule| {
@@ -225,6 +229,13 @@ pub(crate) fn compact(json: &str) -> String {
     Layout::default().write(json)
 }
 
+/// A user's text in a sentence. It has quotes unless it is one plain word.
+pub(crate) fn word(text: &str) -> String {
+    let is_plain = |c: char| c.is_alphanumeric() || "@._-+:$/".contains(c);
+    let is_short = (1..=MAX_VALUE_BYTES).contains(&text.len());
+    if is_short && text.chars().all(is_plain) { text.to_owned() } else { Quoted(text).to_string() }
+}
+
 /// A value for [`Rule::detail`]. A missing, null or empty one counts as nothing.
 pub(crate) fn detail(value: Option<Node<'_>>) -> String {
     let value = value.filter(|value| value.kind() != json::Kind::Null && !value.is_empty());
@@ -258,7 +269,7 @@ pub(crate) fn is_numbered(id: &str) -> bool {
 }
 
 /// Names the rules by their positions, if they lack an id of their own.
-pub(super) fn number_rules(rules: &mut [Rule]) {
+pub(crate) fn number_rules(rules: &mut [Rule]) {
     let mut seen = std::collections::HashSet::new();
     for (position, rule) in rules.iter_mut().enumerate() {
         if rule.id.is_empty() || rule.id.starts_with('#') || !seen.insert(rule.id.clone()) {

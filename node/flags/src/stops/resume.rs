@@ -4,10 +4,11 @@ use std::sync::Arc;
 
 use meridian_model::published::Published;
 
-use super::stop::{Stop, has_marks, has_record, is_stub, lift};
-use super::text::{Layout, canonical};
-use super::{Index, Object, switch};
-use crate::formats::json::Node;
+use super::{Stop, has_marks, lift};
+use crate::json::Node;
+use crate::json::text::{Layout, canonical};
+use crate::objects::stop::{has_record, is_stub};
+use crate::objects::{Index, Object, switch};
 
 #[derive(Clone, Debug)]
 pub struct Resumption {
@@ -21,7 +22,7 @@ impl Resumption {
     pub const NONE: Self = Self { published: Published::Forced, before: None };
 
     /// `None` deletes the object.
-    pub(super) fn text(&self, index: &Index, object: &Object, layout: Layout<'_>) -> Option<String> {
+    pub(crate) fn text(&self, index: &Index, object: &Object, layout: Layout<'_>) -> Option<String> {
         let stopped = Node::of(index.source(object));
         let is_on = match self.published {
             Published::Forced => return Some(stopped.text().to_owned()),

@@ -6,14 +6,17 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 use bytes::Bytes;
 use meridian_model::Shown;
 
-use super::scan::is_rest;
-use super::stop::{SafeValue, has_record};
-use super::text::rewrite_entries;
-use super::{Change, Connection, Id, Index, ObjectError, REST, Reference, Type};
+use super::Change;
+use crate::findings::{Finding, rule};
 use crate::formats::change::changed_types_of_indexed;
-use crate::formats::json::{Kind, Node, find};
-use crate::formats::path::Path;
-use crate::formats::{self, Finding, Options, dialect, rule, slips};
+use crate::formats::{self, Options, dialect, slips};
+use crate::json::path::Path;
+use crate::json::text::rewrite_entries;
+use crate::json::{Kind, Node, find};
+use crate::objects::stop::{SafeValue, has_record};
+use crate::objects::{Connection, Id, Index, ObjectError, REST, Reference, Type};
+use crate::rules;
+use crate::stops::removed_safe_values;
 
 /// Further objects are only counted, so that the answer stays small.
 const MAX_OPENS: usize = 100;
@@ -64,9 +67,9 @@ pub fn check(
         let found = validate(excerpt.as_ref().map_or(&edited, String::as_bytes), &|path| scope.has(path));
         debug_assert_eq!(format!("{found:?}"), format!("{:?}", validate(&edited, &|path| scope.has(path))));
         warnings = found?;
-        warnings.extend(crate::rules::warnings(old, &new, &written, &warnings));
+        warnings.extend(rules::warnings(old, &new, &written, &warnings));
         warnings.extend(lookalikes(old, &new, &written));
-        warnings.extend(super::removed_safe_values(old, &new));
+        warnings.extend(removed_safe_values(old, &new));
         let mut types = changed_types_of_indexed(old, &new);
         // A rule of the format says more about the same place.
         types.retain(|found| warnings.iter().all(|known| known.path != found.path));
@@ -153,7 +156,7 @@ fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
     opened.retain(|it| {
         it.connection == Connection::Fails
             || is_holdout(&it.to)
-            || readings.next().is_some() && crate::rules::keeps_out(new, &it.from, &it.to)
+            || readings.next().is_some() && rules::keeps_out(new, &it.from, &it.to)
     });
     let warning = |path: &str, rule, message| Finding::warning(rule, message).at(path);
     let shown = opened.iter().take(MAX_OPENS).map(|Reference { from, connection, to, path }| {
@@ -213,7 +216,7 @@ impl<'a> Scope<'a> {
         let format = new.format();
         let root = new.root();
         let excerpt_of = |key: &str, part| {
-            if is_rest(format, key) || is_kept(part) {
+            if new.structure().is_rest(key) || is_kept(part) {
                 return Some(part.text().into());
             }
             if format.types() == [Type::Entry] {
@@ -229,14 +232,15 @@ impl<'a> Scope<'a> {
     }
 
     fn has(&self, path: &Path<'_>) -> bool {
-        let format = self.old.format();
+        let structure = self.old.structure();
+        let format = structure.format;
         match *path {
             Path::Root => true,
             Path::Key(Path::Root, key) if format.types() == [Type::Entry] => {
                 self.ids.contains(&*Type::Entry.id(key))
             }
-            Path::Key(Path::Root, key) => !is_rest(format, key) || self.ids.contains(REST),
-            Path::Key(Path::Key(Path::Root, map), key) if dialect(format).is_condition_map(map) => {
+            Path::Key(Path::Root, key) => !structure.is_rest(key) || self.ids.contains(REST),
+            Path::Key(Path::Key(Path::Root, map), key) if structure.is_condition_map(map) => {
                 !self.old.conditions.contains_key(key)
             }
             Path::Key(Path::Key(Path::Root, map), name) if let Some(of_type) = format.type_in(map) => {

@@ -1,15 +1,15 @@
 //! The safe value that an author has chosen for a flag, in its member `meridianSafeValue`.
 
-use meridian_model::Shown;
 use meridian_model::document::Format;
 use meridian_proto::documents::SAFE_VALUE;
 
-use super::stop::{SafeValue, is_stub, stopping};
-use super::text::entries;
-use super::{Index, Object, Type};
-use crate::formats::json::{Kind, Node};
-use crate::formats::path::Path;
-use crate::formats::{Finding, Findings, rule};
+use super::{Findings, stopping};
+use crate::findings::rule;
+use crate::json::path::Path;
+use crate::json::text::entries;
+use crate::json::{Kind, Node};
+use crate::objects::Type;
+use crate::objects::stop::SafeValue;
 
 /// `None` if the flag has none. The error continues "name" with the choices.
 pub(crate) fn chosen(of_type: Type, flag: Node<'_>) -> Option<Result<SafeValue, String>> {
@@ -24,8 +24,14 @@ pub(crate) fn of_entry(flag: Node<'_>) -> bool {
     matches!(chosen(Type::Entry, flag), Some(Ok(value)) if value.json == "true")
 }
 
+/// The JSON that an operator has typed.
+pub(super) fn parse(text: &str) -> Option<SafeValue> {
+    let is_json = super::check(Format::Json, text.as_bytes()).is_accepted();
+    is_json.then(|| SafeValue::unnamed(Node::checked(text.as_bytes()).text()))
+}
+
 /// Warns of each safe value that its flag cannot give.
-pub(crate) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
+pub(super) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
     // Spares most documents a second reading.
     findings.has_safe_values = root.text().contains(SAFE_VALUE);
     if !findings.has_safe_values {
@@ -42,21 +48,4 @@ pub(crate) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
             findings.warning(rule::STOP_SAFE_VALUE, &path.key(SAFE_VALUE), text);
         }
     }
-}
-
-/// Warns of the flags that stay, and lose their safe value. It reads only the objects that differ.
-pub fn removed_safe_values(old: &Index, new: &Index) -> Option<Finding> {
-    let has = |index: &Index, flag: &Object| chosen(flag.of_type, Node::of(index.source(flag))).is_some();
-    let changed = old.differing(new).into_iter().filter_map(|id| old.get(id));
-    let suspects = changed.filter(|object| old.source(object).contains(SAFE_VALUE));
-    let flags = suspects.flat_map(|object| [object].into_iter().chain(old.nested_in(&object.id)));
-    let is_bare = |flag: &Object| !has(new, flag) && !is_stub(Node::of(new.source(flag)));
-    let mut removed = flags.filter(|flag| has(old, flag) && new.get(&flag.id).is_some_and(is_bare));
-    let first = Shown(&removed.next()?.id);
-    let others = Some(removed.count()).filter(|more| *more > 0).map(|more| format!(" and of {more} more"));
-    let text = format!(
-        "this removes the {SAFE_VALUE} of {first}{}, so `flag stop` may give another value: put that field back",
-        others.unwrap_or_default()
-    );
-    Some(Finding::warning(rule::STOP_SAFE_VALUE, text))
 }

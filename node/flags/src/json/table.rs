@@ -18,7 +18,7 @@ pub(super) struct Container {
 }
 
 impl<'a> Parsed<'a> {
-    pub(super) fn new(json: &'a str) -> Self {
+    pub(crate) fn new(json: &'a str) -> Self {
         let text = json.trim_ascii();
         let mut containers = Vec::new();
         // The row and the start of each container that has not ended yet.

@@ -5,12 +5,15 @@ use meridian_model::Shown;
 use meridian_model::queue::{Edit, EditKind};
 use serde_json::{Map, Value};
 
-use super::switch::{self, Position};
-use super::text::Layout;
-use super::{Change, Id, Index, ObjectError, Type, edit, stop};
-use crate::formats::json::Node;
-use crate::formats::{Finding, rule};
-use crate::rules::{self, Flag, Kind, Problem, Refused};
+use super::{Change, edit};
+use crate::findings::{Finding, rule};
+use crate::json::Node;
+use crate::json::text::Layout;
+use crate::objects::switch::Position;
+use crate::objects::{Id, Index, ObjectError, Type};
+use crate::rule_model::{Flag, Kind};
+use crate::rules::{self, Problem, Refused};
+use crate::stops;
 
 #[derive(Clone, Debug)]
 pub struct Rewording {
@@ -76,14 +79,14 @@ impl Rewording {
     ) -> Result<String, ObjectError> {
         let object = Node::of(&new);
         Ok(match (self.active, old) {
-            (Some(_), _) if Position::of(of_type, object).is_none() => {
+            (Some(_), _) if stops::position(of_type, object).is_none() => {
                 return Err(ObjectError::NoSwitch(id.clone()));
             }
-            (Some(true), _) => switch::enabled(of_type, object, layout),
-            (Some(false), _) => stop::stop_or_switch_off(of_type, object, layout),
+            (Some(true), _) => stops::enabled(of_type, object, layout),
+            (Some(false), _) => stops::stop_or_switch_off(of_type, object, layout),
             // The writers of rules keep the switch, and only a JSON object has room for it.
             (None, Some(old)) if matches!(self.content, Content::Text(_)) && new.starts_with('{') => {
-                stop::as_in(of_type, Node::of(old), object, layout)
+                stops::as_in(of_type, Node::of(old), object, layout)
             }
             (None, _) => new,
         })
@@ -93,7 +96,7 @@ impl Rewording {
     pub(crate) fn warning(&self, new: &Index, id: &Id) -> Option<Finding> {
         let (Content::Text(json), None) = (&self.content, self.active) else { return None };
         let object = new.get(id)?;
-        let given = Position::of(object.of_type, Node::checked(json))? == Position::On;
+        let given = stops::position(object.of_type, Node::checked(json))? == Position::On;
         let kept = if object.enabled.filter(|kept| *kept != given)? { "on" } else { "off" };
         let text = format!("{} stays {kept}, because an edit leaves the switch alone", Shown(id));
         Some(Finding::warning(rule::OBJECTS_SWITCH_KEPT, text))

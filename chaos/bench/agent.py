@@ -65,7 +65,7 @@ def shop(binary: str) -> Iterator[tuple[Node, Node]]:
         leader.run("project", "create", PROJECT)
         leader.run("env", "create", f"{PROJECT}/live")
         leader.run("key", "create", f"{PROJECT}/live", "--import", "-", stdin=key(PROJECT))
-        yield leader, next(node for node in leader.nodes if node is not leader)
+        yield leader, next(node for node in leader.cluster.nodes if node is not leader)
 
 
 @contextmanager
@@ -85,7 +85,7 @@ def failover(args: argparse.Namespace, results: Results) -> None:
     for name, max_wait_s in MAX_WAIT_S.items():
         waits = []
         for _ in range(args.rounds):
-            with shop(args.binary) as (leader, follower), agent([follower, *leader.nodes]) as sidecar:
+            with shop(args.binary) as (leader, follower), agent([follower, *leader.cluster.nodes]) as sidecar:
                 publish(leader, False)
                 sidecar.wait_until_ready()
                 with application(args.python, sidecar.grpc) as app:
@@ -101,10 +101,10 @@ def failover(args: argparse.Namespace, results: Results) -> None:
 def restart(args: argparse.Namespace, results: Results) -> None:
     with shop(args.binary) as (leader, _):
         publish(leader, True)
-        sidecar = agent(leader.nodes)
+        sidecar = agent(leader.cluster.nodes)
         with sidecar:
             sidecar.wait_until_ready()
-        for node in leader.nodes:
+        for node in leader.cluster.nodes:
             node.end()
         serves, evaluates = [], []
         for _round in range(args.rounds):
@@ -135,7 +135,7 @@ def delay(args: argparse.Namespace, results: Results) -> None:
 
 
 def idle(args: argparse.Namespace, results: Results) -> None:
-    with shop(args.binary) as (leader, _), agent(leader.nodes) as sidecar:
+    with shop(args.binary) as (leader, _), agent(leader.cluster.nodes) as sidecar:
         if args.statsig:
             leader.run("publish", f"{PROJECT}/live", args.statsig, "--format", "statsig")
         else:

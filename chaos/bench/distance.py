@@ -20,7 +20,7 @@ def push(args: argparse.Namespace, results: Results) -> None:
     round_trips_ms = dict.fromkeys(combinations(REGIONS, 2), args.round_trip_ms)
     with cluster(args.binary, settings, round_trips_ms=round_trips_ms) as leader:
         term = leader.term()
-        endpoints = ",".join(f"http://{node.grpc}" for node in leader.nodes)
+        endpoints = ",".join(f"http://{node.grpc}" for node in leader.cluster.nodes)
         load = [f"--streams={args.clients}", f"--connections={args.clients}", f"--size={args.document_bytes}"]
         load += [f"--publishes={args.publishes}", f"--endpoints={endpoints}", "--output=json"]
         results.details["distance"] = seen = report(spawn(*leader.in_region, args.binary, "bench", "watch", *load))

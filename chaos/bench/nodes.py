@@ -123,11 +123,7 @@ class Server(Client):
 
 
 class Node(harness.Node, Server):
-    # All nodes of its cluster, by id.
-    nodes: list["Node"]
-
-    def leader(self) -> "Node":
-        return self.nodes[int(next(member["id"] for member in self.members() if member["is_leader"])) - 1]
+    cluster: harness.Cluster["Node"]
 
     def term(self) -> int:
         return int(max(member.get("term", 0) for member in self.members()))
@@ -173,10 +169,11 @@ def cluster(
     with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory:
         nodes = Node.voters([binary] * size, Path(directory))
         for node in nodes:
-            node.nodes = nodes
             node.variables |= settings
             # A benchmark counts the calls that fail within the shipped timeouts.
             del node.environment["MERIDIAN_DEADLINE"], node.environment["MERIDIAN_ATTEMPT_TIMEOUT"]
             node.command[:0] = launcher
-        with harness.cluster(nodes, round_trips_ms=round_trips_ms):
-            yield nodes[0].leader()
+        with harness.cluster(nodes, round_trips_ms=round_trips_ms) as started_cluster:
+            for node in nodes:
+                node.cluster = started_cluster
+            yield started_cluster.leader()

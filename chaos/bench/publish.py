@@ -69,9 +69,8 @@ def clusters(args: argparse.Namespace, flags: str = "") -> Iterator[tuple[Node, 
         node.create(NAMES, keys=0)
         if flags:
             create(node, "flags", "statsig", flags)
-        return Contender(
-            [member.process for member in node.nodes], [member.grpc for member in node.nodes], lambda: node.leader().grpc, []
-        )
+        nodes = node.cluster.nodes
+        return Contender([one.process for one in nodes], [one.grpc for one in nodes], lambda: node.cluster.leader().grpc, [])
 
     with cluster(args.binary, HIGH_LIMITS) as node, ExitStack() as stack:
         contenders = {"Meridian": contender(node)}

@@ -5,7 +5,6 @@ member stores the same. `meridian-baseline`, which must be in the directory of `
 """
 
 import argparse
-import hashlib
 import json
 import math
 import sys
@@ -23,8 +22,6 @@ from results import Results, main
 
 RELEASES = 1_000
 GATE_BYTES = 508
-JOIN_TOKEN = "join-token-of-the-bench"
-SETTINGS = HIGH_LIMITS | {"MERIDIAN_JOIN__TOKEN_SHA256": hashlib.sha256(JOIN_TOKEN.encode()).hexdigest()}
 
 
 def seconds(work: Callable[[], object]) -> float:
@@ -52,7 +49,7 @@ def backup_bytes(node: Node) -> int:
 @contextmanager
 def aged(binary: str, sizes_kb: list[int]) -> Iterator[tuple[Node, list[str]]]:
     """Yields the node and its projects."""
-    with cluster(binary, SETTINGS, size=1) as node:
+    with cluster(binary, HIGH_LIMITS, size=1) as node:
         names = [f"aged-{number}" for number in range(len(sizes_kb))]
         for seed, (name, size_kb) in enumerate(zip(names, sizes_kb, strict=True)):
             create(node, name, "statsig", project(1_000 * size_kb // GATE_BYTES, seed))
@@ -64,19 +61,9 @@ def aged(binary: str, sizes_kb: list[int]) -> Iterator[tuple[Node, list[str]]]:
 
 
 def join_learner(node: Node, results: Results) -> None:
-    own = {
-        "cluster_id": node.config["cluster_id"],
-        "node_id": 2,
-        "region": "far",
-        "zone": "a",
-        "role": "learner",
-        "insecure": True,
-    }
-    data_dir = node.data_dir.with_name("learner")
-    learner = Node(node.binary, data_dir, ["serve"], own | {"data_dir": str(data_dir), "auth": node.config["auth"]})
-    learner.config["listen"]["peer"] = learner.peer
+    learner = Node.learner(node, 2, "far")
     with closing(Relay(learner.peer)) as link:
-        learner.config |= {"join": {"seeds": [node.peer], "token": JOIN_TOKEN}, "advertise": {"peer": link.address}}
+        learner.config["advertise"] = {"peer": link.address}
         began = time.monotonic()
         with learner:
             learner.wait_until_ready()

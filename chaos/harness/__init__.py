@@ -6,8 +6,7 @@
 from .background import repeating
 from .checks import Failed, check, until
 from .client import TOKEN, Client
-from .cluster import cluster, lone_node
-from .dev import Dev
+from .cluster import Cluster, cluster, demo_cluster, lone_node
 from .loopback import fetch, request, reserve_address, reserve_ports
 from .manual import example
 from .needs import ROOT, TARGET, UNAVAILABLE, build, install, isolate, require

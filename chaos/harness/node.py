@@ -1,17 +1,20 @@
 """One process of Meridian: a node, an edge or an agent. Its ports stay the same across restarts."""
 
+import hashlib
 import json
 from collections.abc import Sequence
+from itertools import cycle
 from pathlib import Path
 from typing import Any, Self
 
 from .checks import watched
-from .client import Client
+from .client import TOKEN, Client
 from .loopback import fetch, request, reserve_ports
 from .processes import ENVIRONMENT, Daemon
 from .timers import ATTEMPT_TIMEOUT, COMMAND_DEADLINE
 
 CLUSTER_ID = "acme"
+JOIN_TOKEN = "join-token-of-the-test"
 REGIONS = ("us-east", "eu-west", "ap-south")
 # A busy machine must not turn an answer into a refusal.
 NO_SHEDDING = {"shed_fetches_after_ms": 0, "shed_streams_after_ms": 0}
@@ -33,14 +36,26 @@ class Node(Daemon, Client):
         Client.__init__(self, binary, grpc)
 
     @classmethod
+    def member(cls, binary: str, directory: Path, node_id: int, region: str, /, **config: Any) -> Self:
+        data_dir = directory / f"node-{node_id}"
+        identity = {"cluster_id": CLUSTER_ID, "node_id": node_id, "region": region, "zone": "a"}
+        node = cls(binary, data_dir, ["serve"], identity | {"data_dir": str(data_dir), "insecure": True} | config)
+        node.config["listen"]["peer"] = node.peer
+        node.config["auth"] = {"operator_token_sha256": [hashlib.sha256(TOKEN.encode()).hexdigest()]} | config.get("auth", {})
+        node.config["join"] = {"token_sha256": [hashlib.sha256(JOIN_TOKEN.encode()).hexdigest()]} | config.get("join", {})
+        return node
+
+    @classmethod
     def voters(cls, binaries: Sequence[str], directory: Path, **config: Any) -> list[Self]:
         """A node for each program, in one region after the other. `cluster` starts them."""
-        nodes = []
-        for index, binary in enumerate(binaries):
-            data_dir = directory / f"node-{index + 1}"
-            identity = {"cluster_id": CLUSTER_ID, "node_id": index + 1, "region": REGIONS[index % len(REGIONS)], "zone": "a"}
-            nodes.append(cls(binary, data_dir, ["serve"], identity | {"data_dir": str(data_dir)} | config))
-        return nodes
+        places = enumerate(zip(binaries, cycle(REGIONS)), 1)
+        return [cls.member(binary, directory, node_id, region, **config) for node_id, (binary, region) in places]
+
+    @classmethod
+    def learner(cls, seed: "Node", node_id: int, region: str, **config: Any) -> Self:
+        """It joins the seed's cluster when it starts."""
+        join = {"seeds": [seed.peer], "token": JOIN_TOKEN}
+        return cls.member(seed.binary, seed.data_dir.parent, node_id, region, role="learner", join=join, **config)
 
     @classmethod
     def edge(cls, upstream: Client, data_dir: Path, token: str, **config: Any) -> Self:

@@ -12,30 +12,16 @@ from itertools import groupby, pairwise
 from pathlib import Path
 
 import pytest
-from harness import ELECTIONS, TOKEN, Client, CommandError, Daemon, Node, cluster, example, fetch, require, until
+from harness import ELECTIONS, TOKEN, CommandError, Daemon, Node, cluster, example, fetch, require, until
 
 require("curl", "jq")
 FIRST_SEED, SEEDS = int(os.environ.get("CI_SEED", "0")), int(os.environ.get("MERIDIAN_RAMP_SEEDS", "3"))
 STEPS, BAKE_S = [1, 10, 50, 100], 1
 
 
-class Cluster(Client):
-    def __init__(self, binary, nodes):
-        super().__init__(binary, ",".join(node.grpc for node in nodes))
-        self.nodes = nodes
-
-    def leader(self):
-        def leads(node):
-            return any(name.startswith("meridian_raft_is_leader") and value for name, value in node.metrics().items())
-
-        return until(lambda: next(filter(leads, self.nodes), None), "a leader", despite=(OSError,))
-
-
 @pytest.fixture
 def shop(binary, keep, tmp_path):
-    nodes = Node.voters([binary] * 3, tmp_path, raft=ELECTIONS)
-    keep(cluster(nodes))
-    shop = Cluster(binary, nodes)
+    shop = keep(cluster(Node.voters([binary] * 3, tmp_path, raft=ELECTIONS)))
     shop.meridian("project", "create", "shop")
     return shop
 

@@ -26,11 +26,11 @@ def check_round_trip(near, far):
 
 def test_distant_cluster_with_tls_and_names_outlives_its_leader(isolated, binary, words, tmp_path, keep):
     nodes = Node.voters([binary, binary, *(words or [binary])], tmp_path, raft={"profile": "wan"})
-    keep(cluster(nodes, tls=True, round_trips_ms=CONTINENTS_MS))
+    running = keep(cluster(nodes, tls="server", round_trips_ms=CONTINENTS_MS))
     for near, far in itertools.product(nodes, repeat=2):
         check_round_trip(near, far)
 
-    leader = next(nodes[member["id"] - 1] for member in nodes[0].members() if member["is_leader"])
+    leader = running.leader()
     commits = leader.run("bench", "watch", "--streams=1", "--connections=1", "--publishes=3")["acknowledged"]
     assert commits["p50_ms"] >= min(CONTINENTS_MS.values())
 
@@ -45,7 +45,7 @@ def test_distant_cluster_with_tls_and_names_outlives_its_leader(isolated, binary
 
 def test_two_voters_at_the_longest_distance_keep_their_leader(isolated, binary, tmp_path, keep):
     nodes = Node.voters([binary] * 3, tmp_path, raft={"profile": "global"})
-    keep(cluster(nodes, tls=True, round_trips_ms=CONTINENTS_MS | {("us-east", "ap-south"): 350}))
+    keep(cluster(nodes, tls="server", round_trips_ms=CONTINENTS_MS | {("us-east", "ap-south"): 350}))
     east, middle, _ = nodes
     middle.end()
     east.meridian("project", "create", "shop")

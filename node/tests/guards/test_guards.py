@@ -6,8 +6,6 @@ which is also the node that counts the pods. In the third, each pod has an agent
 """
 
 import json
-import os
-import signal
 import threading
 import time
 from contextlib import closing, suppress
@@ -17,7 +15,7 @@ import pytest
 from clients import SDKS
 from driver import Driver, Source
 from following import FLAGS, user
-from harness import ELECTIONS, Dev, Failed, build, check
+from harness import ELECTIONS, Failed, build, check, demo_cluster
 from samples import StatsigProject
 
 for installer in SDKS["flagd-python"].installs + SDKS["statsig-python"].installs:
@@ -103,7 +101,7 @@ class Service:
         self.end = None
 
     def start_pod(self):
-        grpc, http = (self.cluster.ready[protocol][STAGE].split("//")[-1] for protocol in ("grpc", "http"))
+        grpc, http = self.cluster.grpc, self.cluster.http
         if self.has_agents:
             grpc, http = self.cluster.start_agent(self.key, grpc)
         return Pod(SDKS[f"{self.sdk}-python"], Source(self.key, grpc, http), self.harm)
@@ -139,7 +137,7 @@ class Service:
 
 @pytest.mark.parametrize("case", ["no fault", "the leader is killed", "behind agents"])
 def test_only_harmless_versions_pass(case, isolated, binary, keep):
-    cluster = keep(Dev(binary, "--regions", f"{STAGE},eu,us", "--restart", timers=ELECTIONS))
+    cluster = keep(demo_cluster(binary, STAGE, "eu", "us", raft=ELECTIONS))
     services = []
     try:
         for sdk in ("flagd", "statsig"):
@@ -155,7 +153,8 @@ def test_only_harmless_versions_pass(case, isolated, binary, keep):
             service.publish(True)
         if case == "the leader is killed":
             time.sleep(KILL_LEADER_AFTER_S)
-            os.kill(cluster.ready["pids"][STAGE], signal.SIGKILL)
+            cluster.nodes[0].end()
+            cluster.nodes[0].launch()
         for service in services:
             if service.harm == "deployed":
                 timer = threading.Timer(service.published + DEPLOY_AFTER_S - time.monotonic(), service.deploy)

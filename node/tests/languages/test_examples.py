@@ -7,13 +7,14 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from unittest import SkipTest
 
-from harness import ENVIRONMENT, ROOT, TARGET, Dev, Node, build, install, require, run, running, until
+from harness import ENVIRONMENT, ROOT, TARGET, Node, build, demo_cluster, install, require, run, running, until
 
 require("node", "npm", "jq")
 PYTHON = install("pip", "languages-python", "grpcio-tools==1.86.0", "grpcio-reflection==1.86.0")
 NODE = install("npm", "languages-node", "@grpc/grpc-js@1.14.7", "@grpc/proto-loader@0.8.1", "eventsource-parser@3.0.6")
 VARIABLES = ENVIRONMENT | {"PATH": f"{PYTHON}/bin:{ENVIRONMENT['PATH']}", "no_proxy": "127.0.0.1"}
 PAGE = ROOT / "docs/guide/any-language.md"
+SAMPLE = ROOT / "node/src/commands/dev/sample.statsig.json"
 # The first line of an example is a comment with its file name.
 EXAMPLES = {name: text for text, name in re.findall(r"(?ms)^```\w+\n((?:#|//) (\w+\.\w+).*?)^```", PAGE.read_text())}
 RUNNERS = {".py": ["python"], ".mjs": ["node"], ".sh": ["bash", "-eo", "pipefail"]}
@@ -53,7 +54,7 @@ class Example:
 
     def publish(self, max_file_mb):
         """Publishes the sample of `meridian dev` with another value of the limit that the examples check."""
-        self.config = json.loads(self.cluster.meridian("get", "demo/production"))
+        self.config = json.loads(SAMPLE.read_text())
         # Several lines and text outside of ASCII, which an event stream must not change.
         limits = {"max_file_mb": max_file_mb, "banner": "Größe: 1\u2028"}
         self.config["dynamic_configs"]["upload_limits"]["defaultValue"] = limits
@@ -113,7 +114,7 @@ def test_reflection_serves_generators_and_grpcurl(isolated, binary, keep, monkey
     import grpc
     from grpc_reflection.v1alpha.proto_reflection_descriptor_database import ProtoReflectionDescriptorDatabase
 
-    example = Example(keep(Dev(binary, "--regions", "solo")), "grpcurl.sh", keep)
+    example = Example(keep(demo_cluster(binary, "solo")), "grpcurl.sh", keep)
     example.publish(1)
     keep(example.agent).wait_for(lambda: run(binary, "health", "ready", "--admin", example.agent.admin))
     with grpc.insecure_channel(example.agent.grpc, [("grpc.enable_http_proxy", 0)]) as channel:
@@ -130,11 +131,11 @@ def test_examples_follow_report_and_outlive_the_cluster(isolated, binary, keep):
     for directory in NODE / "node_modules", ROOT / "proto":
         Path(directory.name).symlink_to(directory)
     run(*RUNNERS[".sh"], "-c", EXAMPLES["stubs.sh"], env=VARIABLES)
-    cluster = keep(Dev(binary, "--regions", "solo"))
+    cluster = keep(demo_cluster(binary, "solo", drain={"window_ms": 3000}))
     cluster.meridian("rollout", "policy", "set", "staged", "--stages", "solo", "--bake", "10s", "--force")
     examples = [Example(cluster, name, keep) for name, is_built in PROGRAMS.items() if is_built]
     with ThreadPoolExecutor(len(examples)) as pool:
         list(pool.map(Example.follows, examples))
         list(pool.map(Example.reports, [example for example in examples if not example.name.startswith("poll")]))
-        cluster.stop()
+        cluster.nodes[0].stop()
         list(pool.map(Example.starts_without_cluster, examples))

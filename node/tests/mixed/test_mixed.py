@@ -28,7 +28,7 @@ def nodes(request, binary, words, timers, tmp_path, keep):
     assert len(words) == 1, "name the earlier program, whose path chaos/previous.sh prints"
     first, others = (binary, words[0]) if request.param == "one new node" else (words[0], binary)
     nodes = Node.voters([first, others, others], tmp_path, raft=timers, limits=NO_SHEDDING)
-    keep(cluster(nodes, tls=True))
+    keep(cluster(nodes, tls="server"))
     nodes[0].meridian("project", "create", "shop")
     nodes[0].create_environment(ENVIRONMENT)
     yield nodes

@@ -1,7 +1,6 @@
 """The metrics, the rules of `meridian slo rules` and the manual's required check, with a real Prometheus."""
 
 import json
-import os
 import re
 import shutil
 import signal
@@ -10,7 +9,8 @@ from pathlib import Path
 from urllib.parse import quote
 
 import target_labels
-from harness import ELECTIONS, ROOT, CommandError, Dev, fetch, require, reserve_address, reserve_ports, run, started, until
+from harness import ROOT, CommandError, demo_cluster, fetch, require, reserve_address, reserve_ports, run, started, until
+from harness.timers import ELECTIONS
 
 require("prometheus", "promtool", "curl", "jq")
 HERE = Path(__file__).parent
@@ -19,7 +19,7 @@ ALERTS = ["ReadsFail", "ReadsSlow", "Stale", "ReleasesLate", "RegionUnreachable"
 # Good and bad events by region: in `bad` one in five is bad for two hours, in `good` none is, in `few` there are nine.
 EVENTS = {"bad": ("0+80x180", "0+20x120 2400x60"), "good": ("0+80x180", "0x180"), "few": ("0+1x180", "0 0 9x178")}
 REACHED = 'sum(meridian_slo_events_total{slo="reachability",exported_region="ap-south",outcome="good"}) > 10'
-UNREACHABLE = 'ALERTS{alertname="MeridianRegionUnreachable",alertstate="firing",region="ap-south",cluster_id="meridian-dev"}'
+UNREACHABLE = 'ALERTS{alertname="MeridianRegionUnreachable",alertstate="firing",region="ap-south",cluster_id="acme"}'
 
 
 def objectives(groups):
@@ -56,34 +56,37 @@ def test_rules_raise_the_alerts_of_each_fault(start_node):
     assert set(re.findall("meridian_[a-z_]+", rules)) <= set(exported)
 
 
-def check_required_check_of_manual(dev, prometheus):
+def check_required_check_of_manual(cluster, prometheus):
     script = Path("error-rate.sh").resolve()
     script.write_text(re.search(r"(?ms)^(#!/bin/sh\n.*?)^```", (ROOT / "docs/guide/rollouts.md").read_text())[1])
     script.chmod(0o755)
-    dev.environment |= {"PROMETHEUS": f"http://{prometheus}", "WINDOW": "10s"}
-    until(lambda: run(script, "us-east,eu-west", env=dev.environment), "a passed check", despite=CommandError)
-    run(script, "nowhere", env=dev.environment, code=2)
-    run(script, "us-east", env=dev.environment | {"PROMETHEUS": f"http://{prometheus}/missing"}, code=2)
-    dev.meridian("env", "create", "demo/checked")
-    dev.publish("demo/checked", {"v": 1})
-    dev.meridian(
+    cluster.environment |= {"PROMETHEUS": f"http://{prometheus}", "WINDOW": "10s"}
+    until(lambda: run(script, "us-east,eu-west", env=cluster.environment), "a passed check", despite=CommandError)
+    run(script, "nowhere", env=cluster.environment, code=2)
+    run(script, "us-east", env=cluster.environment | {"PROMETHEUS": f"http://{prometheus}/missing"}, code=2)
+    cluster.meridian("env", "create", "demo/checked")
+    cluster.publish("demo/checked", {"v": 1})
+    cluster.meridian(
         "rollout", "policy", "set", "checked", "--stages=us-east+eu-west", "--bake=1s", "--require=errors", "--guard=off"
     )
-    dev.meridian("rollout", "use", "demo/checked", "checked")
-    dev.publish("demo/checked", {"v": 2})
+    cluster.meridian("rollout", "use", "demo/checked", "checked")
+    cluster.publish("demo/checked", {"v": 2})
     # The first stage passes. The last one has ap-south, whose requests fail.
     options = [f"--run={script} {{regions}}", "--every=1s", "--wait-for=1m"]
-    done = dev.call("rollout", "check", "demo/checked", "errors", *options, code=13)
+    done = cluster.call("rollout", "check", "demo/checked", "errors", *options, code=13)
     verdict = "aborted in stage 2 of 2.*check errors failed: 20 % of the requests in ap-south fail"
     assert re.search(verdict, done.stdout + done.stderr)
 
 
-def test_prometheus_scrapes_a_cluster_and_notices_a_lost_region(binary, keep, request):
-    dev, shop_port, prometheus = keep(Dev(binary, timers=ELECTIONS)), reserve_ports(), reserve_address()
-    admins = list(dev.ready["admin"].values())
-    dev.meridian("get", "demo/production", "--endpoints", dev.grpc)
+def test_prometheus_scrapes_a_cluster_and_notices_a_lost_region(binary, keep):
+    cluster = keep(demo_cluster(binary, "us-east", "eu-west", "ap-south", raft=ELECTIONS))
+    shop_port, prometheus = reserve_ports(), reserve_address()
+    admins = [node.admin for node in cluster.nodes]
+    cluster.create_environment("demo/production")
+    cluster.publish("demo/production", {"v": 1})
+    cluster.meridian("get", "demo/production", "--endpoints", cluster.grpc)
     run("promtool", "check", "metrics", stdin=fetch(admins[0], "/metrics"))
-    links = set(re.findall('http://[^"\n]*', dev.meridian("slo", "rules", "--runbooks", f"http://{admins[0]}/runbooks")))
+    links = set(re.findall('http://[^"\n]*', cluster.meridian("slo", "rules", "--runbooks", f"http://{admins[0]}/runbooks")))
     assert links
     for link in links:
         assert run("curl", "--silent", link).stdout.startswith(f"# {Path(link).stem}"), f"{link} does not open"
@@ -97,15 +100,14 @@ def test_prometheus_scrapes_a_cluster_and_notices_a_lost_region(binary, keep, re
         {"job_name": "shop", "static_configs": [{"targets": [f"127.0.0.1:{shop_port}"]}]},
     ]
     times = {"scrape_interval": "1s", "scrape_timeout": "1s", "evaluation_interval": "1s"}
-    Path("rules.yml").write_text(dev.meridian("slo", "rules"))
+    Path("rules.yml").write_text(cluster.meridian("slo", "rules"))
     Path("prometheus.yml").write_text(json.dumps({"global": times, "rule_files": ["rules.yml"], "scrape_configs": jobs}))
     keep(started([sys.executable, HERE / "shop.py", shop_port]))
     command = ["prometheus", "--config.file=prometheus.yml", "--storage.tsdb.path=data", f"--web.listen-address={prometheus}"]
     keep(started(command, lambda: holds("count(up == 1) == 4")))
     until(lambda: holds(REACHED), "probes of ap-south")
     assert not holds(UNREACHABLE)
-    check_required_check_of_manual(dev, prometheus)
+    check_required_check_of_manual(cluster, prometheus)
 
-    os.kill(dev.ready["pids"]["ap-south"], signal.SIGSTOP)
-    request.addfinalizer(lambda: os.kill(dev.ready["pids"]["ap-south"], signal.SIGCONT))
+    cluster.nodes[2].process.send_signal(signal.SIGSTOP)
     until(lambda: holds(UNREACHABLE), "the alert")

@@ -12,7 +12,7 @@ from urllib.parse import quote
 import pytest
 from clients import SDKS
 from driver import Driver, Flag, Source
-from harness import Dev, example, fetch, reserve_address, started, until
+from harness import demo_cluster, example, fetch, reserve_address, started, until
 from test_retreats import AT, FLAG_TYPES, USER_IDS, start_alertmanager
 
 USERS = 500
@@ -56,13 +56,13 @@ class Shop:
         return f"127.0.0.1:{server.server_port}"
 
 
-def start_prometheus(keep, dev, shop, alertmanager):
+def start_prometheus(keep, cluster, shop, alertmanager):
     address = reserve_address()
     rule = {"alert": "CheckoutFails", "expr": 'rate(flag_requests_total{flag="checkout",code="500"}[1h]) > 0'}
     Path("shop.yml").write_text(json.dumps({"groups": [{"name": "shop", "rules": [rule]}]}))
-    Path("meridian.yml").write_text(dev.meridian("slo", "rules"))
+    Path("meridian.yml").write_text(cluster.meridian("slo", "rules"))
     only_shop = {"source_labels": ["alertname"], "regex": "CheckoutFails", "action": "keep"}
-    jobs = {"shop": [shop], "meridian": list(dev.ready["admin"].values())}
+    jobs = {"shop": [shop], "meridian": [node.admin for node in cluster.nodes]}
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
         "rule_files": ["shop.yml", "meridian.yml"],
@@ -78,20 +78,20 @@ def start_prometheus(keep, dev, shop, alertmanager):
 @pytest.mark.parametrize("vendor", FLAG_TYPES)
 def test_sound_flag_is_launched_and_broken_ones_are_stopped(isolated, binary, keep, request, vendor):
     pool = keep(ThreadPoolExecutor())
-    dev = keep(Dev(binary, "--regions=first,last"))
-    key = dev.create_environment(AT)
+    cluster = keep(demo_cluster(binary, "first", learner="last"))
+    key = cluster.create_environment(AT)
     for flag in "checkout", "search":
-        dev.meridian("flag", "create", AT, flag, "--format", vendor, "--wait")
+        cluster.meridian("flag", "create", AT, flag, "--format", vendor, "--wait")
     driver = keep(closing(Driver(SDKS[f"{vendor}-python"])))
-    shop = Shop(keep(closing(driver.start(Source(key, dev.grpc, dev.http)))), vendor)
-    alertmanager = start_alertmanager(keep, dev, "stop&id=checkout")
-    prometheus = start_prometheus(keep, dev, shop.export(request), alertmanager)
+    shop = Shop(keep(closing(driver.start(Source(key, cluster.grpc, cluster.http)))), vendor)
+    alertmanager = start_alertmanager(keep, cluster, "stop&id=checkout")
+    prometheus = start_prometheus(keep, cluster, shop.export(request), alertmanager)
     Path("errors.sh").write_text(example("guide/ramps.md", "sh", {}, "The check"))
     script = f"PROMETHEUS=http://{prometheus} WINDOW=5s sh errors.sh {{flag}} {{share}}"
     options = ["1,10,50,100", "--bake=8s", "--every=1s", "--wait-for=1m", f"--run={script}"]
 
-    sound = pool.submit(dev.call, "flag", "ramp", AT, "checkout", *options)
-    broken = pool.submit(dev.call, "flag", "ramp", AT, "search", *options, code=13)
+    sound = pool.submit(cluster.call, "flag", "ramp", AT, "checkout", *options)
+    broken = pool.submit(cluster.call, "flag", "ramp", AT, "search", *options, code=13)
     shop.serve_until(lambda: sound.done() and broken.done(), "the end of both ramps")
     assert "is at 100 %" in sound.result().stdout
     assert "is stopped, because at 10 % its check failed" in broken.result().stderr
@@ -102,4 +102,4 @@ def test_sound_flag_is_launched_and_broken_ones_are_stopped(isolated, binary, ke
 
     shop.fails_from["checkout"] = 0
     shop.serve_until(lambda: not shop.have["checkout"], "the stop by the alert")
-    assert "alert CheckoutFails" in dev.meridian("flag", "history", AT, "checkout")
+    assert "alert CheckoutFails" in cluster.meridian("flag", "history", AT, "checkout")

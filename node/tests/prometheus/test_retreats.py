@@ -12,7 +12,7 @@ from pathlib import Path
 import pytest
 from clients import SDKS
 from driver import Driver, Flag, Source
-from harness import ROOT, Dev, build, fetch, require, reserve_address, started, until
+from harness import ROOT, TOKEN, build, demo_cluster, fetch, require, reserve_address, started, until
 
 require("prometheus", "prometheus-alertmanager", "curl", "jq")
 FLAG_TYPES = {"statsig": "gate", "flagd": "boolean", "unleash": "feature"}
@@ -61,12 +61,10 @@ class Shop:
         return f"127.0.0.1:{server.server_port}"
 
 
-def start_alertmanager(keep, dev, action="abort"):
+def start_alertmanager(keep, cluster, action="abort"):
     """It calls each node, so that a follower forwards the action too."""
-    address, token = reserve_address(), {"authorization": {"credentials": dev.ready["operator_token"]}}
-    hooks = [
-        {"url": f"http://{admin}/rollout/{AT}?action={action}", "http_config": token} for admin in dev.ready["admin"].values()
-    ]
+    address, token = reserve_address(), {"authorization": {"credentials": TOKEN}}
+    hooks = [{"url": f"http://{node.admin}/rollout/{AT}?action={action}", "http_config": token} for node in cluster.nodes]
     route = {"receiver": "abort", "group_wait": "0s", "group_interval": "1s", "repeat_interval": "1s"}
     Path("alertmanager.yml").write_text(json.dumps({"route": route, "receivers": [{"name": "abort", "webhook_configs": hooks}]}))
     options = ["--config.file=alertmanager.yml", "--storage.path=alerts", "--cluster.listen-address="]
@@ -99,7 +97,7 @@ def delivered(alertmanager):
     return sent - failed
 
 
-def set_share(dev, vendor, share):
+def set_share(cluster, vendor, share):
     rule = {"name": "r", "id": "r", "salt": "r", "returnValue": True, "idType": "userID", "passPercentage": share}
     parameters = {"rollout": str(share), "stickiness": "default", "groupId": "checkout"}
     patch = {
@@ -107,37 +105,37 @@ def set_share(dev, vendor, share):
         "flagd": {"targeting": {"fractional": [["on", share], ["off", 100 - share]]}},
         "unleash": {"strategies": [{"name": "flexibleRollout", "parameters": parameters, "constraints": []}]},
     }
-    dev.call("flag", "set", AT, "-", "--merge", stdin=json.dumps({"checkout": patch[vendor]}))
+    cluster.call("flag", "set", AT, "-", "--merge", stdin=json.dumps({"checkout": patch[vendor]}))
 
 
 @pytest.mark.parametrize("retreat", ["stop", "zero", "rollback"])
 @pytest.mark.parametrize("vendor", FLAG_TYPES)
 def test_no_user_gets_the_broken_flag_back(isolated, binary, keep, request, vendor, retreat):
-    dev = keep(Dev(binary, "--regions=first,last"))
-    key = dev.create_environment(AT)
-    dev.meridian("flag", "create", AT, "checkout", "--format", vendor, "--share=1")
-    set_share(dev, vendor, 0)
-    set_share(dev, vendor, 100)
-    dev.meridian("rollout", "wait", AT, "--version=3")
-    dev.meridian("rollout", "policy", "set", "default", "--stages=first", "--bake=1s", "--require=errors", "--guard=off")
+    cluster = keep(demo_cluster(binary, "first", learner="last"))
+    key = cluster.create_environment(AT)
+    cluster.meridian("flag", "create", AT, "checkout", "--format", vendor, "--share=1")
+    set_share(cluster, vendor, 0)
+    set_share(cluster, vendor, 100)
+    cluster.meridian("rollout", "wait", AT, "--version=3")
+    cluster.meridian("rollout", "policy", "set", "default", "--stages=first", "--bake=1s", "--require=errors", "--guard=off")
     driver = keep(closing(Driver(SDKS[f"{vendor}-python"])))
-    sources = {region: Source(key, dev.ready["grpc"][region], http) for region, http in dev.ready["http"].items()}
+    sources = {node.config["region"]: Source(key, node.grpc, node.http) for node in cluster.nodes}
     shop = Shop({region: keep(closing(driver.start(source))) for region, source in sources.items()}, vendor)
-    alertmanager = start_alertmanager(keep, dev)
+    alertmanager = start_alertmanager(keep, cluster)
     prometheus = start_prometheus(keep, shop.export(request), alertmanager)
     shop.serve_until(lambda: delivered(alertmanager), "the alert")
     assert shop.broken == {"first": USERS, "last": USERS}
 
     if retreat == "zero":
-        set_share(dev, vendor, 0)
+        set_share(cluster, vendor, 0)
     else:
-        dev.meridian("flag", retreat, AT, "checkout", *(["--to=2"] if retreat == "rollback" else []))
+        cluster.meridian("flag", retreat, AT, "checkout", *(["--to=2"] if retreat == "rollback" else []))
     before, window, failures = delivered(alertmanager), Path("window"), Path("failures")
     window.write_text(LONG_WINDOW)
     Path("error-rate.sh").write_text(re.search(r"(?ms)^(#!/bin/sh\n.*?)^```", (ROOT / "docs/guide/rollouts.md").read_text())[1])
     script = f"PROMETHEUS=http://{prometheus} WINDOW=$(cat window) sh error-rate.sh {{regions}}"
     script += "; code=$?; [ $code != 1 ] || touch failures; exit $code"
-    check = keep(ThreadPoolExecutor()).submit(dev.call, "rollout", "check", AT, "errors", f"--run={script}", "--every=1s")
+    check = keep(ThreadPoolExecutor()).submit(cluster.call, "rollout", "check", AT, "errors", f"--run={script}", "--every=1s")
     shop.serve_until(
         lambda: check.done() or (failures.exists() and delivered(alertmanager) >= before + 4 and not shop.broken["first"]),
         "a failed check and repeated alerts",

@@ -5,7 +5,7 @@ from contextlib import ExitStack
 
 from driver import wait_for
 from following import Application, document
-from harness import Dev, check
+from harness import check, demo_cluster
 from testbed import Environment
 
 # Two intervals of the slowest poller.
@@ -43,7 +43,7 @@ def judge(client, matrix, cluster):
 
 
 def run(matrix):
-    with Dev(matrix.binary, "--regions", "first,last") as cluster, ExitStack() as stack:
+    with demo_cluster(matrix.binary, "first", learner="last") as cluster, ExitStack() as stack:
         matrix.each(matrix.clients, start, matrix, cluster, stack)
         # A loaded machine misses its service levels.
         cluster.meridian(

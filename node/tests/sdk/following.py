@@ -13,12 +13,12 @@ from contextlib import ExitStack
 from dataclasses import dataclass, replace
 
 from driver import HERE, Flag, Sdk, Source, wait_for
-from harness import Dev, check
+from harness import check, demo_cluster
 from samples import StatsigProject, rule
 from sink import Sink
 
 OUTAGE_S = 2
-# The value of `meridian dev --tls` for each authentication mode of the SDK.
+# The cluster's `tls` for each authentication mode of the SDK.
 MODES = {"none": "none", "tls": "server", "mtls": "mutual"}
 
 # OFREP's providers do not agree on escaping a slash.
@@ -60,9 +60,9 @@ def user(document_format, plan):
 
 
 def certificates(cluster, mode):
-    files = {"ca": "ca_file", "certificate": "client_certificate_file", "private_key": "client_key_file"}
+    files = {"ca": "MERIDIAN_CA", "certificate": "MERIDIAN_CLIENT_CERTIFICATE", "private_key": "MERIDIAN_CLIENT_KEY"}
     shown = {"none": [], "tls": ["ca"], "mtls": files}[mode]
-    return {"tls": mode} | {name: cluster.ready[files[name]] for name in shown}
+    return {"tls": mode} | {name: cluster.environment[files[name]] for name in shown}
 
 
 @dataclass
@@ -113,20 +113,19 @@ class Scene:
         self.sink = stack.enter_context(Sink())
         self.places = {client.format: {} for client in clients}
         # One voter, because three do not finish an election on a busy machine while all clients reconnect.
-        regions = ["--regions", "leader,learner" if self.mode == "none" else "leader"]
-        self.cluster = stack.enter_context(Dev(matrix.binary, "--tls", MODES[mode], *regions))
+        learner = "learner" if mode == "none" else ""
+        self.cluster = stack.enter_context(demo_cluster(matrix.binary, "leader", learner=learner, tls=MODES[mode]))
 
     def prepare(self):
         cluster = self.cluster
-        nodes = json.loads(cluster.meridian("status", "--output", "json"))["nodes"]
-        region = min(nodes, key=lambda node: node["is_leader"])["region"]
+        node = cluster.nodes[-1]
         for name, places in self.places.items():
             cluster.meridian("project", "create", name)
             cluster.meridian("env", "create", f"{name}/live")
             cluster.meridian("key", "create", f"{name}/live", "--import", KEYS[name])
             if name in PUBLIC_KEYS:
                 cluster.meridian("key", "create", f"{name}/live", "--public", "--import", PUBLIC_KEYS[name])
-            places["node"] = Source(KEYS[name], cluster.ready["grpc"][region], cluster.ready["http"][region])
+            places["node"] = Source(KEYS[name], node.grpc, node.http)
         self.publish(True)
         if self.mode == "none":
             edge = cluster.start_edge(events={"sink_url": self.sink.url})

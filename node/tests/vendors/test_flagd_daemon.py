@@ -8,7 +8,7 @@ from pathlib import Path
 
 import pytest
 from driver import wait_for
-from harness import ROOT, Dev, build, check
+from harness import ROOT, build, check, demo_cluster
 from mirror import Mirror
 from programs.flagd import CORE, DAEMON, start, values
 from programs.server import INSTALL
@@ -44,15 +44,15 @@ def flag_sets():
 
 def test_flagd_follows_each_source_of_the_manual(isolated, binary, keep):
     program = DAEMON or CORE
-    cluster = keep(Dev(binary, "--tls", "server", "--regions", "solo"))
+    cluster = keep(demo_cluster(binary, "solo", tls="server"))
     key = cluster.create_environment("demo/sets")
     cluster.publish("demo/sets", flag_sets(), "flagd")
     bound = cluster.meridian("key", "create", "demo/sets", "--target", "web").strip()
-    node = cluster.ready["grpc"]["solo"]
-    ca = str(Path(cluster.ready["ca_file"]).resolve())
+    node = cluster.grpc
+    ca = cluster.environment["MERIDIAN_CA"]
     agent_grpc, agent_http = cluster.start_agent(key, node)
     grpc, http = sources_of_page(key, agent_grpc, f"http://{agent_http}", "demo/sets")
-    _, https = sources_of_page(bound, node, f"https://{cluster.ready['http']['solo']}", "demo/sets")
+    _, https = sources_of_page(bound, node, f"https://{cluster.http}", "demo/sets")
     tls = {"provider": "grpc", "uri": node, "tls": True, "certPath": ca}
     cases = [
         (grpc, ALL),

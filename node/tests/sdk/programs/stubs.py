@@ -7,7 +7,7 @@ from functools import partial
 
 from clients import SDKS, pinned
 from driver import HERE, Client, Row, wait_for
-from harness import TARGET, Dev, started
+from harness import TARGET, demo_cluster, started
 
 LANGUAGES = HERE.parent / "languages"
 ENVIRONMENT = "demo/stubs"
@@ -31,7 +31,7 @@ def see(log, expected, step):
 
 
 def checks(language, binary, seeds, count):
-    with Dev(binary, "--regions", "solo") as cluster, ExitStack() as stack:
+    with demo_cluster(binary, "solo") as cluster, ExitStack() as stack:
         key = cluster.create_environment(ENVIRONMENT)
         first = document(0, 0)
         cluster.publish(ENVIRONMENT, first, "flagd")
@@ -45,7 +45,7 @@ def checks(language, binary, seeds, count):
             for log in logs:
                 see(log, expected, step)
 
-        logs = [start(cluster.ready["grpc"]["solo"]), start(agent)]
+        logs = [start(cluster.grpc), start(agent)]
         all_see(first, "start")
         for seed in seeds:
             changed = document(seed, count)

@@ -17,5 +17,4 @@ mod rollouts;
 mod send;
 mod table;
 mod targets;
-mod v1_fallback;
 mod writes;

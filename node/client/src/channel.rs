@@ -42,7 +42,7 @@ fn advice(status: StatusCode) -> &'static str {
 #[derive(Clone, Debug)]
 pub(crate) struct Channel {
     inner: transport::Channel,
-    /// Asked once, because an older node lacks many calls too.
+    /// Asked only once, because a node that lacks a call gives the same status.
     is_peer_port: Arc<OnceCell<bool>>,
 }
 

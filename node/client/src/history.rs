@@ -52,7 +52,7 @@ enum Ask {
 
 struct Answer {
     peer: Arc<Peer>,
-    /// `None` from an edge, and from a node before 0.5.0.
+    /// `None` from an edge.
     continued_at: Option<u64>,
     misses_member: bool,
 }
@@ -61,7 +61,7 @@ impl Client {
     /// Lists the histories that the endpoints answer with, the latest first. There are several while nodes run that a recovery
     /// or a restore has left out. Calls avoid those nodes until the next comparison.
     ///
-    /// Waits a second for a silent node. A client of one node asks nothing, and nodes before 0.5.0 are not listed.
+    /// Waits a second for a silent node. A client of one node asks nothing.
     pub fn compare_histories(&self) -> BoxFuture<'_, Vec<History>> {
         Box::pin(self.compare(Ask::All))
     }

@@ -13,7 +13,7 @@ pub(crate) const MAX_TIME: Duration = Duration::from_secs(24 * 3_600);
 /// Checks in each period of patience.
 const CHECKS: u32 = 4;
 
-/// Returns once the node has shown no progress for `patience`. A node before 0.4.0 shows none.
+/// Returns once the node has shown no progress for `patience`.
 pub(crate) async fn stall(stubs: Stubs, patience: Duration) {
     let mut deadline = Instant::now() + patience;
     let mut last_bytes = None;

@@ -1,7 +1,7 @@
 //! Tells the node of a watch whether the application could use a version.
 //!
 //! A rejection goes out at once, and "applied" only when the node asks. A report is repeated until a node has
-//! counted it. A failure does not count against the node's health, because older nodes lack the call.
+//! counted it. A failure does not count against the node's health.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -11,7 +11,6 @@ use meridian_proto::formats::{NOT_COUNTED_METADATA, OBSTACLE_VERSION, OLD_TOO_ME
 use tokio::sync::watch;
 use tokio::task::AbortHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
-use tonic::Code;
 use tonic::metadata::MetadataValue;
 
 use crate::call::Caller;
@@ -180,8 +179,8 @@ async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Op
             }
             match stubs.config().report_config(request).await {
                 Ok(response) if response.metadata().contains_key(NOT_COUNTED_METADATA) => Attempt::NotCounted,
-                Err(status) if status.code() != Code::Unimplemented => Attempt::Failed,
-                Ok(_) | Err(_) => Attempt::Done,
+                Ok(_) => Attempt::Done,
+                Err(_) => Attempt::Failed,
             }
         };
         let growth = match timeout(caller.attempt_timeout, attempt).await {

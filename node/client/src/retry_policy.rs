@@ -139,15 +139,6 @@ fn classify_foreign(foreign: &ForeignError) -> AttemptError {
     }
 }
 
-/// The status with which a node would give this refusal.
-pub(crate) fn refusal(code: Code, reason: &str, message: String) -> Status {
-    let mut status =
-        tonic_types::Status { code: code.into(), message: String::new(), details: vec![Default::default()] };
-    status.details[0].type_url = REFUSAL.to_owned();
-    status.details[0].value = Refusal { reason: reason.to_owned(), ..Refusal::default() }.encode_to_vec();
-    Status::with_details(code, message, status.encode_to_vec().into())
-}
-
 /// The innermost cause of an error: the outer ones only say "transport error".
 pub(crate) fn root_cause(error: &Dyn) -> String {
     causes(error).last().unwrap_or(error).to_string()

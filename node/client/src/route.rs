@@ -74,7 +74,7 @@ impl Route {
         self.ask_to_forward(&hint)
     }
 
-    /// `None` if the member was asked already: it is of an older release, or it cannot reach the leader either.
+    /// `None` if the member was asked already, because it then cannot reach the leader either.
     fn ask_to_forward(&mut self, hint: &Hint) -> Option<Arc<Peer>> {
         if !self.may_forward || self.forward_to.as_ref() == Some(&hint.leader) {
             return None;

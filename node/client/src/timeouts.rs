@@ -42,7 +42,7 @@ impl Timeouts {
         self.for_connecting(CONNECT_TIMEOUT.max(self.usual_ping))
     }
 
-    /// Grows a timeout for opening a stream, which takes an agent two round trips at a node before 0.5.0.
+    /// Grows a timeout for opening a stream, so that a stream opens even if its round trip exceeds the usual one.
     pub(crate) fn for_stream(&self, usual: Duration) -> Duration {
         if self.has_stream_expired { usual.saturating_mul(2) } else { usual }
     }

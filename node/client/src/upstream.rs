@@ -358,8 +358,7 @@ impl FreshnessProver {
         lock(&self.connected).as_ref().map(|connected| connected.stream_number)
     }
 
-    /// Sends the edge's counts, without retries. A failure does not count against the node's health, because
-    /// older nodes lack the call.
+    /// Sends the edge's counts, without retries.
     pub async fn report_uptake(
         &self,
         report: ReportUptakeRequest,
@@ -393,15 +392,7 @@ impl FreshnessProver {
         batch: PassEventsRequest,
         timeout: Duration,
     ) -> Result<PassEventsResponse, Error> {
-        let send = |stubs: Stubs, request| async move {
-            match stubs.relay().pass_events(request).await {
-                // A node of 0.3.0 has no place for an edge's events.
-                Err(status) if status.code() == tonic::Code::Unimplemented => {
-                    Ok(Response::new(PassEventsResponse::default()))
-                }
-                answer => answer,
-            }
-        };
+        let send = |stubs: Stubs, request| async move { stubs.relay().pass_events(request).await };
         self.tell(batch, timeout, send).await
     }
 

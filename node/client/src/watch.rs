@@ -166,7 +166,7 @@ impl Watch {
         self.consistency(demand)
     }
 
-    /// Asks for no heartbeats, as the watches of releases before 0.2.0 do.
+    /// Asks for no heartbeats, as a client may that calls `WatchConfig` itself.
     #[cfg(feature = "simulation")]
     pub fn without_heartbeats(mut self) -> Self {
         self.message.stamp_interval_ms = 0;

@@ -15,7 +15,7 @@ use crate::{Backup, Client, Outcome};
 
 impl Client {
     /// Starts a consistent [`Backup`]. While the node writes it, [`Options::deadline`](crate::Options::deadline)
-    /// counts from the node's last progress. On a node before 0.4.0, it covers the whole time until the first bytes.
+    /// counts from the node's last progress.
     pub fn backup(&self) -> Answer<'_, Backup> {
         Box::pin(async move {
             let send = |stubs: Stubs, request| async move {
@@ -68,15 +68,14 @@ impl Client {
         })
     }
 
-    /// Like [`Client::set_placement`], but also takes a region without members. An older leader refuses it as
-    /// `upgrade-needed`.
+    /// Like [`Client::set_placement`], but also takes a region without members.
     pub fn force_placement(&self, mut base: SetPlacementRequest) -> Answer<'_, Placement> {
         Box::pin(async move {
             let id = request_id(&mut base.request_id);
             let mut message = ForcePlacementRequest::default();
             message.needs = NEEDS;
             message.base = Some(base);
-            let send = rpc!(admin_v2.force_placement for "a region without members");
+            let send = rpc!(admin_v2.force_placement);
             required(self.caller.change(Effect::Change(&id), message, send).await?.placement)
         })
     }

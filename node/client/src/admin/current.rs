@@ -11,7 +11,6 @@ use std::time::Duration;
 use futures::StreamExt as _;
 use meridian_proto::admin::ClusterStatusResponse;
 use meridian_proto::admin::node::Service;
-use meridian_proto::config::Freshness;
 use tokio::time::Instant;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Response, Status};
@@ -54,7 +53,7 @@ impl Caller {
         self.read_judged(mode, message, send, |_, doubt| doubt).await
     }
 
-    /// Like [`Caller::read_current`], for a response that shows the state of its node. Older nodes send no metadata.
+    /// Like [`Caller::read_current`], for a response that shows the state of its node.
     pub(super) async fn read_judged<M: SharedMessage, T: Send + 'static>(
         self: &Arc<Self>,
         mode: ReadMode,
@@ -159,19 +158,11 @@ impl Doubt {
     fn of_metadata(metadata: &MetadataMap) -> Option<Self> {
         let text = |name| metadata.get(name)?.to_str().ok();
         let number = |name| text(name)?.parse().ok();
-        Self::of_freshness(&Freshness {
-            degraded: text("meridian-degraded")?.to_owned(),
-            node: number("meridian-node").unwrap_or_default(),
-            staleness_ms: number("meridian-staleness-ms"),
-            ..Freshness::default()
-        })
-    }
-
-    pub(super) fn of_freshness(freshness: &Freshness) -> Option<Self> {
-        let Freshness { degraded, node, staleness_ms, .. } = freshness;
-        (!degraded.is_empty()).then(|| Self {
+        let degraded = text("meridian-degraded").filter(|degraded| !degraded.is_empty())?;
+        let node: u64 = number("meridian-node").unwrap_or_default();
+        Some(Self {
             reaches_no_majority: false,
-            staleness: staleness_ms.map_or(Duration::MAX, Duration::from_millis),
+            staleness: number("meridian-staleness-ms").map_or(Duration::MAX, Duration::from_millis),
             warning: Some(format!("node {node} {degraded}")),
         })
     }

@@ -1,4 +1,4 @@
-//! Lists deleted environments and projects, page by page. An older node refuses it as `upgrade-needed`.
+//! Lists deleted environments and projects, page by page.
 
 use meridian_proto::admin_v2::{Deleted, ListDeletedRequest, ListDeletedResponse};
 
@@ -19,7 +19,7 @@ impl Client {
                     message.after_project.clone_from(&last.project);
                     message.after_environment.clone_from(&last.environment);
                 }
-                let send = rpc!(admin_v2.list_deleted for "deleting");
+                let send = rpc!(admin_v2.list_deleted);
                 let page: ListDeletedResponse =
                     self.caller.read_current(ReadMode::Plain, message, send).await?;
                 all.extend(page.deleted);

@@ -1,9 +1,8 @@
-//! Admin calls for operators that depend on the node's release, and the check of one node's audit log.
+//! Admin calls for operators in `meridian.admin.v2`, and the check of one node's audit log.
 
-use meridian_proto::admin::{Operator, VerifyAuditRequest, VerifyAuditResponse};
+use meridian_proto::admin::{VerifyAuditRequest, VerifyAuditResponse};
 use meridian_proto::admin_v2::describe_operators_request::Selection;
 use meridian_proto::admin_v2::{DescribeOperatorsRequest, DescribedOperator, IssueTokenRequest};
-use meridian_proto::reason;
 
 use super::send::{NEEDS, request_id, rpc};
 use crate::call::{AnyRequest, any_request, downcast};
@@ -13,20 +12,14 @@ use crate::response::Answer;
 use crate::{Client, Endpoint, Error};
 
 impl Client {
-    /// [`Client::operators`] or [`Client::who_am_i`] with the additions, or all operators of one project. An older
-    /// node refuses only the last as `upgrade-needed`.
+    /// [`Client::operators`] or [`Client::who_am_i`] with the additions, or all operators of one project.
     pub fn describe_operators(&self, selection: Option<Selection>) -> Answer<'_, Vec<DescribedOperator>> {
         Box::pin(async move {
             let mut message = DescribeOperatorsRequest::default();
             message.needs = NEEDS;
-            message.selection.clone_from(&selection);
-            let send = rpc!(admin_v2.describe_operators for "listing the operators of a project");
-            let released = match (self.caller.read_current(ReadMode::Plain, message, send).await, selection) {
-                (Err(error), None) if is_old(&error) => self.operators().await?,
-                (Err(error), Some(Selection::Own(_))) if is_old(&error) => vec![self.who_am_i().await?],
-                (described, _) => return Ok(described?.operators),
-            };
-            Ok(released.into_iter().map(described).collect())
+            message.selection = selection;
+            let send = rpc!(admin_v2.describe_operators);
+            Ok(self.caller.read_current(ReadMode::Plain, message, send).await?.operators)
         })
     }
 
@@ -48,32 +41,14 @@ impl Client {
         })
     }
 
-    /// Like [`Client::create_operator`]. The token may be policy-only, or be for `project/environment`. An older node
-    /// refuses such a token as `upgrade-needed`.
+    /// Like [`Client::create_operator`]. The token may be policy-only, or be for `project/environment`.
     pub fn issue_token(&self, mut message: IssueTokenRequest) -> Answer<'_, DescribedOperator> {
         Box::pin(async move {
             message.needs = message.needs.max(NEEDS);
-            let base = message.base.get_or_insert_default();
-            if !message.policy_only
-                && !message.not_renewable
-                && !base.projects.iter().any(|scope| scope.contains('/'))
-            {
-                return self.create_operator(base.clone()).await.map(described);
-            }
-            let id = request_id(&mut base.request_id);
-            let send = rpc!(admin_v2.issue_token for "a token that is policy-only, not renewable or for an environment");
+            let id = request_id(&mut message.base.get_or_insert_default().request_id);
+            let send = rpc!(admin_v2.issue_token);
             let issued = self.caller.change(Effect::Change(&id), message, send).await?;
             issued.operator.ok_or(Error::Malformed { missing: "operator" })
         })
     }
-}
-
-fn described(operator: Operator) -> DescribedOperator {
-    let mut described = DescribedOperator::default();
-    described.base = Some(operator);
-    described
-}
-
-fn is_old(error: &Error) -> bool {
-    matches!(error, Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED)
 }

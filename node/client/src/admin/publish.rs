@@ -69,7 +69,7 @@ impl Client {
     }
 }
 
-pub(super) fn rollback_warnings(metadata: &MetadataMap) -> Vec<Finding> {
+fn rollback_warnings(metadata: &MetadataMap) -> Vec<Finding> {
     let warnings = metadata.get_all_bin(WARNING).iter();
     warnings.filter_map(|warning| Finding::decode(warning.to_bytes().ok()?).ok()).collect()
 }

@@ -1,5 +1,4 @@
-//! The options of a publish or rollback. They travel as metadata, because a new request field would break
-//! the struct literals of applications.
+//! The options of a publish or rollback. In `meridian.admin.v1` they travel as metadata.
 
 use tonic::Request;
 use tonic::metadata::MetadataValue;

@@ -14,25 +14,23 @@ use crate::{Client, StoredRelease};
 /// Makes a public method of [`Client`] from each row:
 ///
 /// ```text
-/// fn NAME(PARAMETER) -> OUTPUT = KIND SERVICE.METHOD(MESSAGE) for "FEATURE", |response| RESULT;
+/// fn NAME(PARAMETER) -> OUTPUT = KIND SERVICE.METHOD(MESSAGE), |response| RESULT;
 /// ```
 ///
-/// `KIND` is a rule of `send!`. Each call of `meridian.admin.v2` has `for`, which sets the message's `needs`, and
-/// names the feature that an older node lacks. Without the closure, the output is the response.
+/// `KIND` is a rule of `send!`. Without the closure, the output is the response.
 macro_rules! calls {
     ($(
         $(#[$doc:meta])*
         fn $name:ident($($parameter:ident: $type:ty)?) -> $output:ty =
             $kind:ident $([$dry_run:ident])? $service:ident.$method:ident($message:expr)
-            $(for $feature:literal)? $(, |$response:pat_param| $result:expr)?;
+            $(, |$response:pat_param| $result:expr)?;
     )*) => {
         impl Client {$(
             $(#[$doc])*
             pub fn $name(&self $(, $parameter: $type)?) -> Answer<'_, $output> {
                 Box::pin(async move {
-                    let message = $message;
-                    $(let message = with_needs!(message for $feature);)?
-                    let rpc = rpc!($service.$method $(for $feature)?);
+                    let message = with_needs!($service, $message);
+                    let rpc = rpc!($service.$method);
                     send!($kind $([$dry_run])?, self.caller, message, rpc) $(.and_then(|$response| $result))?
                 })
             }
@@ -40,8 +38,12 @@ macro_rules! calls {
     };
 }
 
+/// Only the messages of `meridian.admin.v2` have the field `needs`.
 macro_rules! with_needs {
-    ($message:ident for $feature:literal) => {{
+    (admin, $message:expr) => {
+        $message
+    };
+    ($service:ident, $message:expr) => {{
         let mut message = $message;
         message.needs = message.needs.max(NEEDS);
         message
@@ -53,13 +55,8 @@ macro_rules! send {
     (read, $caller:expr, $message:ident, $rpc:ident) => {
         $caller.read_current(ReadMode::Plain, $message, $rpc).await
     };
-    // The response has a field `freshness`, which older nodes fill too.
     (patient_read, $caller:expr, $message:ident, $rpc:ident) => {
-        $caller
-            .read_judged(ReadMode::Patient, $message, $rpc, |response, doubt| {
-                doubt.or_else(|| Doubt::of_freshness(response.freshness.as_ref()?))
-            })
-            .await
+        $caller.read_current(ReadMode::Patient, $message, $rpc).await
     };
     (status_read, $caller:expr, $message:ident, $rpc:ident) => {
         $caller.read_judged(ReadMode::Status, $message, $rpc, Doubt::of_status).await
@@ -123,19 +120,19 @@ calls! {
     fn rotate_key(message: RotateKeyRequest) -> (SdkKey, SdkKey) =
         change admin.rotate_key(message), |response| Ok((required(response.key)?, required(response.old)?));
 
-    // Deletions. An older node refuses each call as `upgrade-needed`.
+    // Deletions.
 
     /// Deletes an environment or an empty project. [`Client::undelete`] brings it back for seven days.
     fn delete(message: DeleteRequest) -> DeleteResponse =
-        change[dry_run] admin_v2.delete(message) for "deleting";
+        change[dry_run] admin_v2.delete(message);
 
     /// Brings back a deleted environment or project.
     fn undelete(message: UndeleteRequest) -> UndeleteResponse =
-        change admin_v2.undelete(message) for "deleting";
+        change admin_v2.undelete(message);
 
     /// Drops a deleted environment or project for good, and frees its name.
     fn purge(message: PurgeRequest) -> PurgeResponse =
-        change admin_v2.purge(message) for "deleting";
+        change admin_v2.purge(message);
 
     // Objects, such as gates and flags.
 
@@ -143,17 +140,17 @@ calls! {
     fn objects(message: ListObjectsRequest) -> ListObjectsResponse =
         read admin.list_objects(message);
 
-    /// Like [`Client::objects`], with who gets what and the last changes. An older node refuses it as `upgrade-needed`.
+    /// Like [`Client::objects`], with who gets what and the last changes.
     fn describe_objects(message: DescribeObjectsRequest) -> DescribeObjectsResponse =
-        patient_read admin_v2.describe_objects(message) for "the rules of flags";
+        patient_read admin_v2.describe_objects(message);
 
-    /// Compares two environments, and prepares a copy. An older node refuses it as `upgrade-needed`.
+    /// Compares two environments, and prepares a copy.
     fn compare_objects(message: CompareObjectsRequest) -> CompareObjectsResponse =
-        patient_read admin_v2.compare_objects(message) for "copying flags";
+        patient_read admin_v2.compare_objects(message);
 
-    /// What one user gets from a flag, and why. An older node refuses it as `upgrade-needed`.
+    /// What one user gets from a flag, and why.
     fn try_user(message: TryUserRequest) -> TryUserResponse =
-        patient_read admin_v2.try_user(message) for "trying a user";
+        patient_read admin_v2.try_user(message);
 
     /// Objects with their texts.
     fn get_objects(message: GetObjectsRequest) -> GetObjectsResponse =
@@ -175,37 +172,35 @@ calls! {
 
     // History, pins, queues and mirrors.
 
-    /// One page of an environment's releases with their origins, or of those that changed one object. An older
-    /// node refuses it as `upgrade-needed`.
+    /// One page of an environment's releases with their origins, or of those that changed one object.
     fn history(message: HistoryRequest) -> HistoryResponse =
-        patient_read admin_v2.history(message) for "the history of objects";
+        patient_read admin_v2.history(message);
 
-    /// The pins and the queues of environments. An older node refuses it as `upgrade-needed`.
+    /// The pins and the queues of environments.
     fn environments(message: ListEnvironmentsRequest) -> ListEnvironmentsResponse =
-        read admin_v2.list_environments(message) for "pins and queues";
+        read admin_v2.list_environments(message);
 
-    /// Describes the named projects, and what they hold of the cluster's bounds. An older node refuses it as
-    /// `upgrade-needed`.
+    /// Describes the named projects, and what they hold of the cluster's bounds.
     fn get_projects(message: GetProjectsRequest) -> GetProjectsResponse =
-        read admin_v2.get_projects(message) for "shares";
+        read admin_v2.get_projects(message);
 
-    /// Changes the pins, the queue or a setting of an environment. An older node refuses it as `upgrade-needed`.
+    /// Changes the pins, the queue or a setting of an environment.
     fn amend(message: AmendRequest) -> AmendResponse =
-        change admin_v2.amend(message) for "pins, queues, mirrors and large documents";
+        change admin_v2.amend(message);
 
-    /// The mirrored environments with their last looks, from the leader. An older node refuses it as `upgrade-needed`.
+    /// The mirrored environments with their last looks, from the leader.
     fn mirrors(message: ListMirrorsRequest) -> ListMirrorsResponse =
-        ask_leader admin_v2.list_mirrors(message) for "mirrors";
+        ask_leader admin_v2.list_mirrors(message);
 
-    /// Tells the leader of a mirror's look at its source. An older node refuses it as `upgrade-needed`.
+    /// Tells the leader of a mirror's look at its source.
     fn report_look(message: ReportLookRequest) -> ReportLookResponse =
-        ask_leader admin_v2.report_look(message) for "mirrors";
+        ask_leader admin_v2.report_look(message);
 
     // Rollouts and their policies.
 
     /// Records that the current stage of a rollout has passed a required check.
     fn pass_check(message: PassCheckRequest) -> () =
-        change admin_v2.pass_check(message) for "required checks", |_| Ok(());
+        change admin_v2.pass_check(message), |_| Ok(());
 
     /// Creates, replaces or removes a policy. It keeps the additions that [`Client::set_policy`] has set.
     fn set_rollout_policy(message: SetRolloutPolicyRequest) -> SetRolloutPolicyResponse =
@@ -268,31 +263,31 @@ calls! {
     fn reinstate(message: ReinstateRequest) -> ReinstateResponse =
         change admin.reinstate(message);
 
-    // Issuers and sign-ins. An older node refuses each call as `upgrade-needed`.
+    // Issuers and sign-ins.
 
     /// Trusts an issuer of identity tokens, or removes it with its rules and tokens.
     fn set_issuer(message: SetIssuerRequest) -> SetIssuerResponse =
-        change admin_v2.set_issuer(message) for "signing in";
+        change admin_v2.set_issuer(message);
 
     /// Sets or removes a rule of an issuer. The tokens that came from its former content end.
     fn set_issuer_rule(message: SetIssuerRuleRequest) -> SetIssuerRuleResponse =
-        change admin_v2.set_issuer_rule(message) for "signing in";
+        change admin_v2.set_issuer_rule(message);
 
     /// Lists the issuers with their rules.
     fn issuers() -> ListIssuersResponse =
-        read admin_v2.list_issuers(ListIssuersRequest::default()) for "signing in";
+        read admin_v2.list_issuers(ListIssuersRequest::default());
 
     /// Lists the issuers at which a person or a pipeline can sign in. Needs no token.
     fn sign_ins() -> ListSignInsResponse =
-        read sign_in.list_sign_ins(ListSignInsRequest::default()) for "signing in";
+        read sign_in.list_sign_ins(ListSignInsRequest::default());
 
     /// Exchanges an identity token for an operator token that the caller generated. Needs no token.
     fn sign_in(message: SignInRequest) -> SignInResponse =
-        change sign_in.sign_in(message) for "signing in";
+        change sign_in.sign_in(message);
 
     /// Ends this client's token, which must come from a sign-in.
     fn sign_out(message: SignOutRequest) -> SignOutResponse =
-        change admin_v2.sign_out(message) for "signing in";
+        change admin_v2.sign_out(message);
 
     // The cluster itself.
 
@@ -327,12 +322,12 @@ calls! {
     fn set_placement(message: SetPlacementRequest) -> Placement =
         change admin.set_placement(message), |response| required(response.placement);
 
-    /// The edges, and the keys and tokens that expire soon. An older node refuses it as `upgrade-needed`.
+    /// The edges, and the keys and tokens that expire soon.
     fn describe_cluster() -> DescribeClusterResponse =
-        read admin_v2.describe_cluster(DescribeClusterRequest::default()) for "listing edges";
+        read admin_v2.describe_cluster(DescribeClusterRequest::default());
 
     /// Raises the cluster's state version. Older programs cannot run the cluster afterwards. It is refused as
     /// `upgrade-needed` while a node is older.
     fn finish_upgrade() -> FinishUpgradeResponse =
-        idempotent admin_v2.finish_upgrade(FinishUpgradeRequest::default()) for "state version 4";
+        idempotent admin_v2.finish_upgrade(FinishUpgradeRequest::default());
 }

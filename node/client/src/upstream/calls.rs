@@ -7,7 +7,7 @@ use futures::channel::mpsc;
 use meridian_proto::relay::agent_call::Request as Call;
 use meridian_proto::relay::{AgentAnswer, AgentCall, FollowRequest, FollowResponse};
 use tokio::sync::oneshot;
-use tonic::{Code, Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status, Streaming};
 
 use crate::stubs::Stubs;
 use crate::sync::lock;
@@ -26,26 +26,20 @@ struct Open {
 }
 
 impl StreamCalls {
-    /// Opens a stream that takes calls, or a plain one at a node before 0.5.0.
+    /// Opens a stream that takes calls.
     pub(super) async fn attach(
         self,
         stubs: Stubs,
         request: Request<FollowRequest>,
     ) -> Result<Response<Streaming<FollowResponse>>, Status> {
         let (mut queue, calls) = mpsc::channel(MAX_QUEUED);
-        let first = AgentCall { id: 0, request: Some(Call::Follow(request.get_ref().clone())) };
-        queue.try_send(first).expect("the queue is empty");
-        let mut attach = Request::new(calls);
-        *attach.metadata_mut() = request.metadata().clone();
-        let mut service = stubs.agent();
-        match service.attach(attach).await {
-            Ok(response) => {
-                *lock(&self.0) = Some(Open { queue, last_id: 0, waiting: HashMap::new() });
-                Ok(response)
-            }
-            Err(status) if status.code() == Code::Unimplemented => service.follow(request).await,
-            Err(status) => Err(status),
-        }
+        let (metadata, extensions, message) = request.into_parts();
+        queue
+            .try_send(AgentCall { id: 0, request: Some(Call::Follow(message)) })
+            .expect("the queue is empty");
+        let response = stubs.agent().attach(Request::from_parts(metadata, extensions, calls)).await?;
+        *lock(&self.0) = Some(Open { queue, last_id: 0, waiting: HashMap::new() });
+        Ok(response)
     }
 
     /// Fails the waiting calls. The node sees the end of a stream only after this.

@@ -38,10 +38,10 @@ async fn change_goes_through_a_member_only_if_the_leader_is_out_of_reach() {
     assert_eq!((member.asked().len(), leader.asked().len()), (1, 1));
 
     for leader in [closed_port(), dying()] {
-        let older = Node::start(Act::Follow(Some(leader.to_string())));
+        let cut_off = Node::start(Act::Follow(Some(leader.to_string())));
         let member = Node::start(Act::Forward(leader.to_string()));
-        client([older.endpoint.clone(), member.endpoint.clone()]).publish(message()).await.unwrap();
-        assert_eq!(member.asked().pop().unwrap().request_id, older.asked()[0].request_id);
+        client([cut_off.endpoint.clone(), member.endpoint.clone()]).publish(message()).await.unwrap();
+        assert_eq!(member.asked().pop().unwrap().request_id, cut_off.asked()[0].request_id);
     }
 }
 

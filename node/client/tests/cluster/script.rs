@@ -67,8 +67,6 @@ struct State {
     reports: Mutex<Vec<(u64, Option<String>)>>,
     /// The answers to the next reports, last first. `Code::Ok` says that the report is not counted.
     report_faults: Mutex<Vec<tonic::Code>>,
-    last_publish: Mutex<Option<Request<PublishRequest>>>,
-    warnings: Mutex<Vec<Finding>>,
     patch: Mutex<Bytes>,
     connections: AtomicUsize,
     config: Mutex<(u64, Bytes)>,
@@ -135,20 +133,6 @@ impl Node {
 
     pub(crate) fn sends_backup(&self, parts: Vec<Result<BackupPart, Status>>) {
         *self.state.backup.lock().unwrap() = parts;
-    }
-
-    /// Answers each publish with a warning of each rule.
-    pub(crate) fn warns(&self, rules: &[&str]) {
-        let warning = |rule: &&str| Finding {
-            rule: (*rule).into(),
-            message: format!("about {rule}"),
-            ..Finding::default()
-        };
-        *self.state.warnings.lock().unwrap() = rules.iter().map(warning).collect();
-    }
-
-    pub(crate) fn take_publish(&self) -> Request<PublishRequest> {
-        self.state.last_publish.lock().unwrap().take().unwrap()
     }
 
     pub(crate) fn will(&self, act: Act) {
@@ -309,9 +293,7 @@ macro_rules! admin_service {
 
             async fn publish(&self, request: Request<PublishRequest>) -> Result<Response<PublishResponse>, Status> {
                 self.act("publish", &request, request.get_ref().request_id.clone()).await?;
-                *self.last_publish.lock().unwrap() = Some(request);
-                let warnings = self.warnings.lock().unwrap().clone();
-                Ok(Response::new(PublishResponse { release: Some(release(1)), warnings, revision: 0 }))
+                Ok(Response::new(PublishResponse { release: Some(release(1)), ..Default::default() }))
             }
 
             type BackupStream = tokio_stream::Iter<std::vec::IntoIter<Result<BackupPart, Status>>>;
@@ -441,7 +423,6 @@ impl ConfigService for State {
         }))
     }
 
-    /// Records the report, and responds like an older node.
     async fn report_config(
         &self,
         request: Request<ReportConfigRequest>,
@@ -453,7 +434,7 @@ impl ConfigService for State {
         }
         let report = request.into_inner();
         self.reports.lock().unwrap().push((report.version, report.rejected));
-        Err(Status::unimplemented(""))
+        Ok(Response::new(ReportConfigResponse {}))
     }
 
     type WatchConfigStream = ReceiverStream<Push>;

@@ -60,11 +60,7 @@ async fn agent_stays_for_its_first_copy_and_leaves_a_trickle_or_a_later_backlog(
     ] {
         let proxy = Proxy::thin(Relay(sizes).start(), bytes_per_s);
         let endpoints = [proxy.address.into(), Relay(&[DOCUMENT_BYTES]).start().into()];
-        let mut upstream = Client::new(Options::new(endpoints)).unwrap().agent_upstream();
-        // The fallback for an older node takes a second round trip, which the trickle does not fit into the first attempt.
-        if bytes_per_s == THIN {
-            upstream = upstream.duplex();
-        }
+        let mut upstream = Client::new(Options::new(endpoints)).unwrap().agent_upstream().duplex();
         let prover = upstream.prover();
         let proving = async {
             loop {
@@ -91,13 +87,14 @@ async fn agent_stays_for_its_first_copy_and_leaves_a_trickle_or_a_later_backlog(
 }
 
 #[tokio::test(start_paused = true)]
-async fn agent_reaches_an_older_node_over_a_round_trip_of_a_second() {
-    let proxy = Proxy::thin(Relay(&[0]).start(), 3_000);
-    let mut upstream = Client::new(Options::new([proxy.address.into()])).unwrap().agent_upstream().duplex();
-    let first_message = async {
-        while !matches!(upstream.next(FollowRequest::default).await.unwrap(), UpstreamEvent::Message(_)) {}
-    };
-    timeout(Duration::from_secs(30), first_message).await.expect("the agent gets a stream");
+async fn watch_opens_although_the_answer_takes_longer_than_an_attempt() {
+    let node = Node::start(Act::Late(Duration::from_secs(3)));
+    let _stream = node.pushes(&[1]);
+    let options =
+        Options { attempt_timeout: Duration::from_secs(2), ..Options::new([node.endpoint.clone()]) };
+    let mut watch = Client::new(options).unwrap().watch("shop", "live", 0);
+    let first_config = async { while !matches!(watch.next().await.unwrap(), Event::Config(_)) {} };
+    timeout(Duration::from_secs(30), first_config).await.expect("the watch gets a stream");
 }
 
 /// A fresh node whose streams bring a change of each of these sizes, and then nothing.
@@ -119,11 +116,10 @@ impl AgentService for Relay {
 
     type AttachStream = Self::FollowStream;
 
-    async fn attach(&self, _: Request<Streaming<AgentCall>>) -> Result<Response<Self::AttachStream>, Status> {
-        Err(Status::unimplemented("as before 0.5.0"))
-    }
-
-    async fn follow(&self, _: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
+    async fn attach(
+        &self,
+        request: Request<Streaming<AgentCall>>,
+    ) -> Result<Response<Self::AttachStream>, Status> {
         let change = |bytes: &usize| {
             Ok(FollowResponse {
                 documents: vec![vec![0; *bytes].into()],
@@ -132,7 +128,17 @@ impl AgentService for Relay {
             })
         };
         let changes: Vec<_> = self.0.iter().map(change).collect();
-        Ok(Response::new(stream::iter(changes).chain(stream::pending()).boxed()))
+        // The first call opens the stream, and the others ask for proofs.
+        let answers = request.into_inner().skip(1).map(|call| {
+            let answer =
+                AgentAnswer { id: call?.id, proof: Some(ProveResponse::default()), ..Default::default() };
+            Ok(FollowResponse { answer: Some(answer), ..FollowResponse::default() })
+        });
+        Ok(Response::new(stream::iter(changes).chain(answers).boxed()))
+    }
+
+    async fn follow(&self, _: Request<FollowRequest>) -> Result<Response<Self::FollowStream>, Status> {
+        Err(Status::unimplemented(""))
     }
 
     async fn prove(&self, _: Request<ProveRequest>) -> Result<Response<ProveResponse>, Status> {

@@ -1,7 +1,7 @@
 //! Reads facts out of released sentences, where no field has them.
 //!
-//! A node before 0.3.0 sends only the sentence. The replicated state holds only the sentence too, and it is hashed. These
-//! wordings therefore never change. A new fact gets a field, and no function here.
+//! The replicated state holds only the sentence, and it is hashed. These wordings therefore never change. A new fact gets a
+//! field, and no function here.
 
 use meridian_proto::admin_v2::{Advice, Remedy, StageVerdict};
 use meridian_proto::reason;
@@ -9,10 +9,10 @@ use meridian_proto::reason;
 /// Follows the signal in the stored verdict of a watching guard that would not have reverted.
 pub const WOULD_HOLD: &str = " would only hold: ";
 
-/// Ends the finding that one region has most votes. Nodes list it as a problem, because released commands fail their check by that.
+/// Ends the finding that one region has most votes. Nodes list it as a problem, and the command moves it to the risks.
 pub const REGION_MAJORITY: &str = " votes: without it nothing can be published";
 
-/// The advice of a refusal by the log, by the rules of membership, or by an older node.
+/// The advice of a refusal by the log or by the rules of membership.
 pub fn advice(reason: &str, message: &str) -> Advice {
     let before = |words| message.rsplit_once(words).map(|(fact, _)| fact);
     let (fact, remedies): (_, &[_]) = match reason {
@@ -49,19 +49,9 @@ pub fn would_only_hold(signal: &str, verdict: &str) -> bool {
     verdict.strip_prefix(signal).is_some_and(|rest| rest.starts_with(WOULD_HOLD))
 }
 
-/// The hold of an older leader, without the commands that end it.
-pub fn hold_fact(reason: &str) -> &str {
-    reason.rsplit_once(". Take it back with ").map_or(reason, |(fact, _)| fact)
-}
-
 /// The operator's part of the stored message of a change of objects, which begins with what was done.
 pub fn operator_message(message: &str) -> &str {
     message.split_once(": ").map_or("", |(_, own)| own)
-}
-
-/// Whether the `Changed.effect` of a node that sends no `Consequence` tells of a deletion.
-pub fn is_deletion(effect: &str) -> bool {
-    effect == "deleted"
 }
 
 /// Whether the `Pin.summary` is that of a stop. Below state version 5, no field of the pin tells it from a switch.
@@ -129,8 +119,6 @@ mod tests {
     fn quoted_words_do_not_move_a_cut() {
         assert!(would_only_hold("rejected", "rejected would only hold: 1 of 5 clients"));
         assert!(!would_only_hold("rejected", "rejected: key a says rejected would only hold: no"));
-        assert_eq!(hold_fact("a. Take it back with b. Take it back with c"), "a. Take it back with b");
-        assert_eq!(hold_fact("waits for errors"), "waits for errors");
         assert_eq!(operator_message("gate/segment:staff off: INC-8: slow"), "INC-8: slow");
         assert_eq!(operator_message("gate/a off"), "");
     }

@@ -7,7 +7,7 @@ use meridian_proto::admin_v2::{DescribeRolloutsResponse, RolloutAdditions};
 
 pub struct DescribedRollout {
     pub base: Rollout,
-    /// Empty if the policy has none, or if the node is older.
+    /// Empty if the policy has none.
     pub additions: RolloutAdditions,
 }
 

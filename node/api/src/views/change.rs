@@ -80,10 +80,7 @@ impl Changed {
     fn new(admin::Changed { id, effect }: admin::Changed, consequence: Consequence) -> Self {
         Self {
             id,
-            is_deleted: match consequence.change.as_str() {
-                "" => crate::released_texts::is_deletion(&effect),
-                change => change == "deleted",
-            },
+            is_deleted: consequence.change == "deleted",
             effect,
             description: consequence.description,
             before: consequence.before,
@@ -133,7 +130,7 @@ impl ChangedObjects {
             queued,
             freshness: response.freshness.map(Freshness::from),
         };
-        // A node from 0.3.0 on lists each stop, or says why it does not hold.
+        // A node lists each stop, or says why it does not hold. An answer with neither must not pass for a confirmation.
         let explains = |warning: &FindingView| {
             warning.rule.starts_with(rule::STOP_PREFIX) || warning.rule == rule::PIN_FULL
         };
@@ -146,8 +143,7 @@ impl ChangedObjects {
 
 fn unconfirmed_stop() -> FindingView {
     let message = "the node does not confirm that all users get the safe value, or that the flag stays stopped: \
-                   if it is older than 0.3.0, upgrade all nodes, run `meridian upgrade finish`, and stop the \
-                   flag again";
+                   check it with `meridian flag list`, and stop the flag again";
     FindingView::from(admin::Finding {
         severity: admin::finding::Severity::Warning.into(),
         path: "$".to_owned(),

@@ -12,11 +12,8 @@ pub struct ClientCount {
     pub clients: u64,
     /// Those that have reported the version, and those that cannot report and were sent it.
     pub updated_clients: u64,
-    /// Nodes before 0.5.0 tell neither this nor the missing clients.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub reported_clients: Option<u64>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub missing_clients: Option<u64>,
+    pub reported_clients: u64,
+    pub missing_clients: u64,
     #[serde(skip_serializing_if = "Unconfirmed::is_empty")]
     pub unconfirmed: Unconfirmed,
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -24,14 +21,14 @@ pub struct ClientCount {
 }
 
 impl ClientCount {
-    pub fn new(progress: &RolloutProgress, additions: Option<&ProgressAdditions>) -> Self {
+    pub fn new(progress: &RolloutProgress, additions: &ProgressAdditions) -> Self {
         Self {
             clients: progress.clients,
             updated_clients: progress.updated_clients,
-            reported_clients: additions.map(|it| it.reported_clients),
-            missing_clients: additions.map(|it| it.missing_clients),
+            reported_clients: additions.reported_clients,
+            missing_clients: additions.missing_clients,
             unconfirmed: Unconfirmed::from(progress),
-            doubts: additions.map(|it| it.doubts.clone()).unwrap_or_default(),
+            doubts: additions.doubts.clone(),
         }
     }
 
@@ -54,14 +51,14 @@ impl ClientCount {
 
     fn sentence_with(&self, what: &str, share: &str) -> Option<String> {
         // The nodes cannot tell a client that was cut off from one that was replaced, so the count makes no claim about either.
-        let connected = self.clients.saturating_sub(self.missing_clients.unwrap_or(0));
+        let connected = self.clients.saturating_sub(self.missing_clients);
         let updated = self.updated_clients;
         if self.is_certain() && self.clients == 0 {
             return None;
         }
         let share = if self.is_certain() { share } else { "" };
         let count = format!("{updated} of {connected} connected clients{share}");
-        let count = match self.reported_clients.unwrap_or(0) {
+        let count = match self.reported_clients {
             reported if reported >= updated => format!("{count} have {what}"),
             0 => format!("{what} was sent to {count}"),
             reported => format!("{what} was sent to {count}, and confirmed by {reported} of them"),
@@ -96,7 +93,7 @@ mod tests {
             additions.doubts.extend(doubt.map(str::to_owned));
             let progress = RolloutProgress { clients, updated_clients, ..RolloutProgress::default() };
             assert_eq!(
-                ClientCount::new(&progress, Some(&additions)).sentence_with_share("it").as_deref(),
+                ClientCount::new(&progress, &additions).sentence_with_share("it").as_deref(),
                 expected
             );
         }

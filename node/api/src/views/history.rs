@@ -109,14 +109,6 @@ impl From<HistoryEntry> for Entry {
     }
 }
 
-impl From<config::Release> for Entry {
-    fn from(release: config::Release) -> Self {
-        let mut entry = HistoryEntry::default();
-        entry.release = Some(release);
-        entry.into()
-    }
-}
-
 pub fn origin_name(origin: Origin) -> Option<String> {
     (origin != Origin::Unspecified).then(|| origin.as_str_name().trim_start_matches("ORIGIN_").to_lowercase())
 }

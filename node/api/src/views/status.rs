@@ -75,7 +75,7 @@ pub struct Node {
     /// Counts of good and failed reads; `None` if the node is unreachable.
     pub answers: Option<Answers>,
     pub drill: Option<Drill>,
-    /// The host's status; `None` if the node is unreachable or too old to report it.
+    /// The host's status; `None` if the node is unreachable.
     pub vitals: Option<Vitals>,
     /// The clock offset from the responding node, within half a round trip.
     pub clock_ahead_ms: Option<i64>,

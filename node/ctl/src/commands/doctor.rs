@@ -5,8 +5,7 @@ use std::pin::Pin;
 use std::process::ExitCode;
 
 use meridian_api::views::{Diagnoses, Diagnosis};
-use meridian_client::proto::admin::diagnosis::Severity;
-use meridian_client::proto::admin::{ClusterStatusResponse, Diagnosis as Message};
+use meridian_client::proto::admin::Diagnosis as Message;
 use meridian_client::proto::formats::PINS_STATE_VERSION;
 
 use super::environments;
@@ -34,7 +33,7 @@ async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
     let client = global.connect().await?.client()?;
     let status = histories::cluster_status(&client).await.map_err(status_error)?;
     let has_members = !status.nodes.is_empty();
-    let mut diagnoses = of_cluster(status);
+    let mut diagnoses = Diagnoses::from(status.diagnoses);
     if !has_members {
         return show(diagnoses, output);
     }
@@ -44,7 +43,6 @@ async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
         Ok(described) => {
             Outlook::from(described).diagnoses(now_ms()).into_iter().for_each(|it| diagnoses.add(it))
         }
-        Err(error) if environments::is_upgrade_needed(&error) => {}
         Err(error) => {
             let seen = format!("edges and credentials are not checked: {error}");
             diagnoses.add(warning("edges", seen, "repeat the command".to_owned(), ""));
@@ -74,26 +72,6 @@ fn show(diagnoses: Diagnoses, output: Output) -> Result<(), Exit> {
     if diagnoses.need_a_human > 0 { Err(Exit::Code(exit::UNHEALTHY)) } else { Ok(()) }
 }
 
-/// Older nodes send only problems and no diagnoses.
-fn of_cluster(status: ClusterStatusResponse) -> Diagnoses {
-    if !status.diagnoses.is_empty() {
-        return status.diagnoses.into();
-    }
-    let diagnosis = |severity: Severity, seen: String, advice: &str| Message {
-        subject: "cluster".to_owned(),
-        severity: severity.into(),
-        seen,
-        advice: advice.to_owned(),
-        runbook: String::new(),
-    };
-    let problems = status.problems.into_iter();
-    let problems = problems.map(|seen| diagnosis(Severity::NeedsHuman, seen, "see `meridian status`"));
-    let seen =
-        format!("node {} is older than this command: it reports no further details", status.answered_by);
-    let older = diagnosis(Severity::Warning, seen, "upgrade it, or ask another one with --endpoints");
-    problems.chain([older]).collect::<Vec<_>>().into()
-}
-
 impl View for Diagnoses {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         for Diagnosis { subject, severity, seen, advice, runbook } in &self.diagnoses {
@@ -113,6 +91,8 @@ impl View for Diagnoses {
 
 #[cfg(test)]
 mod tests {
+    use meridian_client::proto::admin::diagnosis::Severity;
+
     use super::*;
     use crate::view::golden::check;
 
@@ -139,14 +119,5 @@ mod tests {
              needs a human: 1, warnings: 1, ok: 1\n",
             r#"{"need_a_human":1,"warnings":1,"diagnoses":[{"subject":"disk","severity":"needs_human","seen":"node 2: 1 MB free","advice":"make room","runbook":"doctor.md#disk"},{"subject":"votes","severity":"warning","seen":"2 voters","advice":"promote one","runbook":""},{"subject":"leader","severity":"ok","seen":"node 1 leads in term 3","advice":"","runbook":""}]}"#,
         );
-    }
-
-    #[test]
-    fn doctor_accepts_older_node() {
-        let problems = vec!["no node leads".to_owned()];
-        let older = of_cluster(ClusterStatusResponse { answered_by: 2, problems, ..Default::default() });
-        assert_eq!((older.need_a_human, older.warnings), (1, 1));
-        let well = of_cluster(ClusterStatusResponse::default());
-        assert_eq!((well.need_a_human, well.warnings), (0, 1));
     }
 }

@@ -138,31 +138,23 @@ pub(super) async fn list(
     client.environments(request).await
 }
 
-/// The environments that have pins or queued changes. Empty if the node is old or slow, or does not answer.
+/// The environments that have pins or queued changes. Empty if the node is slow or does not answer.
 pub(super) async fn glance(client: &Client, at: Option<&EnvironmentName>) -> Vec<Environment> {
     let Ok(Ok(listed)) = timeout(glance_time(client), list(client, at)).await else { return Vec::new() };
     let environments = listed.environments.into_iter().map(Environment::from);
     environments.filter(|environment| environment.pin_count + environment.queued_count > 0).collect()
 }
 
-/// The state version, if `upgrade finish` would raise it; 0 from a node that is too old to tell it.
+/// The state version, if `upgrade finish` would raise it.
 ///
 /// None if that is not known, and in an empty cluster, whose first project raises it.
 pub(super) async fn old_state_version(client: &Client) -> Option<u32> {
     let look = async {
-        let version = match list(client, None).await {
-            Ok(listed) => listed.state_version,
-            Err(error) if is_upgrade_needed(&error) => 0,
-            Err(_) => return None,
-        };
+        let version = list(client, None).await.ok()?.state_version;
         let is_old = version < STATE && client.projects().await.is_ok_and(|projects| !projects.is_empty());
         is_old.then_some(version)
     };
     timeout(glance_time(client), look).await.ok().flatten()
-}
-
-pub(super) fn is_upgrade_needed(error: &Error) -> bool {
-    matches!(error, Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED)
 }
 
 /// Environments with their pins and queues.
@@ -248,9 +240,6 @@ pub(super) async fn amend(
     (request.project, request.environment) = at.parts();
     request.request_id = retry.id();
     request.reason = reason;
-    if matches!(amendment, Amendment::SetKeptReleases(_)) {
-        request.needs = 3;
-    }
     request.amendment = Some(amendment);
     match client.amend(request).await {
         Ok(response) => Ok(response.environment.unwrap_or_default().into()),

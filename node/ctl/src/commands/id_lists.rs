@@ -110,7 +110,7 @@ pub struct Ids {
 #[derive(Clone, Debug, Args)]
 pub struct Removal {
     /// Allow a change that is refused by default. `removed` allows the removal of more than half of a list
-    #[arg(long, value_name = "WHAT", value_parser = [clap::builder::PossibleValue::new("removed").alias("removal")])]
+    #[arg(long, value_name = "WHAT", value_parser = ["removed"])]
     pub accept: Option<String>,
 }
 

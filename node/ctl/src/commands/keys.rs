@@ -196,14 +196,10 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 .then_some(KeyKind::Canary)
                 .or(job.then_some(KeyKind::Job))
                 .or(public.then_some(KeyKind::Public));
-            // Older nodes know only the first two calls.
-            let created = match kind {
-                _ if no_history => {
-                    client.issue_key_without_history(request, targets.clone(), kind.unwrap_or_default()).await
-                }
-                None if targets.is_empty() => client.create_key(request).await.map(|key| (key, Vec::new())),
-                None => client.create_bound_key(request, targets.clone()).await,
-                Some(kind) => client.issue_key(request, targets.clone(), kind).await,
+            let created = if no_history {
+                client.issue_key_without_history(request, targets.clone(), kind.unwrap_or_default()).await
+            } else {
+                client.issue_key(request, targets.clone(), kind.unwrap_or_default()).await
             };
             let (key, warnings) =
                 created.map_err(|error| import.failed(error, &hint).hint_if_missing(&environment))?;

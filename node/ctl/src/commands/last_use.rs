@@ -35,7 +35,7 @@ pub(super) async fn add<T>(
         return Vec::new();
     }
     let call = client.last_use(GetLastUseRequest { ids: items.iter().map(id).cloned().collect() });
-    // Nodes of an older release lack the call, and the client would retry them until its deadline.
+    // One attempt only, because the client would otherwise hold the list back until its deadline.
     let response = tokio::time::timeout(client.attempt_timeout(), call).await.ok().and_then(Result::ok);
     let last_use_complete = response.as_ref().is_some_and(|response| response.missing_nodes.is_empty());
     if !last_use_complete {

@@ -6,12 +6,11 @@ use clap::{Args, Subcommand};
 use meridian_api::views::Node;
 use meridian_client::proto::admin::change_members_request::Change;
 use meridian_client::proto::admin::{
-    self, AddMember, ChangeMembersRequest, ChangeMembersResponse, NodeSet, ReplaceMember,
+    AddMember, ChangeMembersRequest, ChangeMembersResponse, NodeSet, ReplaceMember,
 };
 use meridian_client::{Client, with_details};
 use serde::Serialize;
 
-use super::placement::find_leader;
 use super::status::MEMBER_COLUMNS;
 use crate::error::CommandError;
 use crate::exit::examples;
@@ -140,15 +139,10 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
             checks,
         ),
     };
-    let promoted = match &change {
-        Change::Promote(NodeSet { nodes }) => nodes.clone(),
-        Change::Replace(ReplaceMember { new, .. }) => vec![*new],
-        Change::Add(_) | Change::Demote(_) | Change::Remove(_) => Vec::new(),
-    };
     let request = ChangeMembersRequest { change: Some(change.clone()), force, validate_only: dry_run };
     let response = with_details(client.change_members(request)).await;
     let response = response.map_err(|failed| CommandError::of_call(failed.error, failed.advice))?;
-    let mut warnings = promotion_warnings(client, &promoted).await;
+    let mut warnings = Vec::new();
     let voters = Vec::from_iter(response.members.iter().filter(|node| node.role == "voter"));
     match &change {
         Change::Add(AddMember { peer_address })
@@ -168,34 +162,6 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
         warnings,
         ..ChangedMembers::new(if dry_run { can } else { done }, dry_run, response)
     })
-}
-
-/// Runs after the change and fails nothing, because the exit code is about the change.
-async fn promotion_warnings(client: &Client, promoted: &[u64]) -> Vec<String> {
-    if promoted.is_empty() {
-        return Vec::new();
-    }
-    let Ok(status) = client.cluster_status().await else {
-        let warning = "no node says whether the leader has compared the settings: run `meridian status`, \
-                       because releases before 0.2.0 do not compare them";
-        return vec![warning.to_owned()];
-    };
-    uncompared(&status.nodes, promoted)
-}
-
-/// Warns of the promotions that no leader checks, because releases before 0.2.0 neither tell nor compare settings.
-fn uncompared(nodes: &[admin::Node], promoted: &[u64]) -> Vec<String> {
-    let is_old = |node: &admin::Node| node.software_version.starts_with("0.1.");
-    let is_leader_old = find_leader(nodes).is_some_and(is_old);
-    let promoted = nodes.iter().filter(|node| promoted.contains(&node.id) && (is_leader_old || is_old(node)));
-    let warning = |node: &admin::Node| {
-        format!(
-            "the settings of node {} are not compared, because it or the leader is older than 0.2.0: make sure that \
-             [raft], auth.operator_token_sha256 and join.token_sha256 are the leader's",
-            node.id
-        )
-    };
-    promoted.map(warning).collect()
 }
 
 #[derive(Serialize)]
@@ -240,24 +206,10 @@ impl View for ChangedMembers {
 
 #[cfg(test)]
 mod tests {
+    use meridian_client::proto::admin;
+
     use super::*;
     use crate::view::golden::check;
-
-    #[test]
-    fn promotion_warns_if_node_or_leader_is_too_old_to_compare() {
-        for (leader, learner, warnings) in
-            [("0.2.0", "0.2.0", 0), ("0.2.0", "0.1.0", 1), ("0.1.0", "0.2.0", 1)]
-        {
-            let node = |id, version: &str| admin::Node {
-                id,
-                is_leader: id == 1,
-                software_version: version.to_owned(),
-                ..Default::default()
-            };
-            let nodes = [node(1, leader), node(2, "0.1.0"), node(3, learner)];
-            assert_eq!(uncompared(&nodes, &[3]).len(), warnings, "{leader} {learner}");
-        }
-    }
 
     #[test]
     fn member_change_forced_lists_overrides() {

@@ -136,9 +136,6 @@ async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Plac
         Error::Refused { reason, .. } if reason == reason::UNKNOWN_REGION => {
             CommandError::from(error).hint(format!("check the spelling; for a new region, run `{forced}`"))
         }
-        Error::Refused { reason, .. } if reason == reason::UPGRADE_NEEDED => CommandError::from(error).hint(
-            "or run `meridian placement set --anywhere`, let the node join, and set the placement again",
-        ),
         Error::Unknown { request_id, .. } => {
             let hint = format!(
                 "it may have been set: `meridian placement show` shows what is in force, `meridian outcome \

@@ -163,7 +163,7 @@ struct Overview {
     /// Those that need an operator. The cluster is healthy without them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mirrors: Vec<mirror::status::Mirror>,
-    /// `None` if the node is old or slow.
+    /// `None` if the node is slow or does not answer.
     #[serde(flatten)]
     outlook: Option<Outlook>,
 }

@@ -226,9 +226,7 @@ impl Applier<'_> {
         let state = &self.state;
         for release in &plan.on_its_way {
             let name = format!("{}/{}", release.project, release.environment);
-            if let Some(version) = release.version.or_else(|| state.running_version(&name)) {
-                self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: false });
-            }
+            self.awaited.push(Awaited { at: work::parse(&name)?, version: release.version, is_quiet: false });
         }
         for applied in plan.changes.extract_if(.., |change| is_applied(state, change)) {
             let name = applied.name();

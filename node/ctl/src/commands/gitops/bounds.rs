@@ -19,8 +19,6 @@ use super::plan::Plan;
 use super::token::project_of;
 use crate::error::CommandError;
 
-/// On an older node, counting lists takes one call for each environment, so a plan counts only this many beside its own.
-const OTHER_ENVIRONMENTS_COUNTED: usize = 1_000;
 const CONCURRENT_CALLS: usize = 8;
 
 /// What a plan adds to one bounded number.
@@ -32,17 +30,11 @@ struct Sum {
     way_out: &'static str,
 }
 
-#[derive(Clone, Copy, Default)]
-struct Lists {
-    count: usize,
-    ids: usize,
-}
-
 pub(super) async fn check(client: &Client, state: &ClusterState, plan: &Plan) -> Result<(), CommandError> {
     let mut sums = sums(state, plan);
     let growth = Vec::from_iter(plan.lists.iter().map(|list| list.growth()));
     if growth.iter().any(|growth| growth.is_new || growth.ids > 0) {
-        let now = count_lists(client, state, plan).await?;
+        let now = count_lists(client, plan).await?;
         sums.extend(list_sums(state, &now, &growth));
     }
     sums.into_iter().try_for_each(Sum::check)
@@ -69,19 +61,13 @@ struct Shared {
 }
 
 impl Shared {
-    /// The sum of the cluster, and then that of each project in `added`. `seen` stands in for the cluster's total.
-    fn sums(
-        &self,
-        state: &ClusterState,
-        seen: usize,
-        added: usize,
-        by_project: &BTreeMap<&str, usize>,
-    ) -> Vec<Sum> {
+    /// The sum of the cluster, and then that of each project in `by_project`.
+    fn sums(&self, state: &ClusterState, added: usize, by_project: &BTreeMap<&str, usize>) -> Vec<Sum> {
         let Self { what, bound, count, way_out } = *self;
-        let total = state.total.as_ref().map_or(seen, |total| count(total) as usize);
+        let total = count(&state.total) as usize;
         let mut sums = vec![Sum { what: what.to_owned(), now: total, added, bound, way_out }];
         // Shares came with the same state version as pins.
-        for (project, added) in by_project.iter().filter(|_| state.total.is_some() && state.keeps_pins) {
+        for (project, added) in by_project.iter().filter(|_| state.keeps_pins) {
             let now = state.usage.get(*project).map_or(0, |usage| count(usage) as usize);
             let bound = max_share((bound + now).saturating_sub(total));
             sums.push(Sum {
@@ -96,15 +82,10 @@ impl Shared {
     }
 
     /// Like [`Self::sums`], for one more in each of these environments.
-    fn sums_in<'a>(
-        &self,
-        state: &ClusterState,
-        seen: usize,
-        names: impl Iterator<Item = &'a String>,
-    ) -> Vec<Sum> {
+    fn sums_in<'a>(&self, state: &ClusterState, names: impl Iterator<Item = &'a String>) -> Vec<Sum> {
         let mut by_project = BTreeMap::new();
         names.for_each(|name| *by_project.entry(project_of(name)).or_default() += 1);
-        self.sums(state, seen, by_project.values().sum(), &by_project)
+        self.sums(state, by_project.values().sum(), &by_project)
     }
 }
 
@@ -120,18 +101,17 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
     });
     let begun = Vec::from_iter(begun.map(|change| change.name()));
     let new_limits = plan.limits.iter().filter(|limit| !state.limits.contains_key(&limit.project));
-    let total = state.total.as_ref();
     let mut sums = vec![
         sum(
             "projects",
-            total.map_or(state.projects.len(), |total| total.projects as usize),
+            state.total.projects as usize,
             plan.new_projects(state).len(),
             MAX_PROJECTS,
             "`meridian project delete` and `meridian project purge` free capacity",
         ),
         sum(
             "limits of their own",
-            total.map_or(state.limit_count, |total| total.quotas as usize),
+            state.total.quotas as usize,
             new_limits.count(),
             MAX_QUOTA_OVERRIDES,
             "`meridian limit clear` removes one",
@@ -150,28 +130,29 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
         count: |usage| usage.environments,
         way_out: "`meridian env delete` and `meridian env purge` free capacity",
     };
-    sums.extend(environments.sums_in(state, state.environments.len(), plan.new_environments(state).iter()));
+    sums.extend(environments.sums_in(state, plan.new_environments(state).iter()));
     let rollouts = Shared {
         what: "running rollouts",
         bound: MAX_RUNNING_ROLLOUTS,
         count: |usage| usage.running_rollouts,
         way_out: "change fewer files in one commit, or wait for the rollouts that `meridian rollout status` lists",
     };
-    sums.extend(rollouts.sums_in(state, state.running_count(), begun.iter()));
+    sums.extend(rollouts.sums_in(state, begun.iter()));
     sums
 }
 
-fn list_sums(state: &ClusterState, now: &BTreeMap<String, Lists>, growth: &[id_lists::Growth]) -> Vec<Sum> {
+/// `now` has the number of lists by environment.
+fn list_sums(state: &ClusterState, now: &BTreeMap<String, usize>, growth: &[id_lists::Growth]) -> Vec<Sum> {
     let way_out = "use fewer or shorter lists, or delete one with `meridian list delete`";
     let new_lists = growth.iter().filter(|list| list.is_new).map(|list| &list.environment);
     let mut by_environment = BTreeMap::<_, usize>::new();
     new_lists.clone().for_each(|name| *by_environment.entry(name).or_default() += 1);
     let mut sums = Vec::from_iter(by_environment.into_iter().map(|(name, added)| {
-        let now = now.get(name).map_or(0, |lists| lists.count);
+        let now = now.get(name).copied().unwrap_or(0);
         Sum { what: format!("lists in {name}"), now, added, bound: MAX_ID_LISTS_PER_ENVIRONMENT, way_out }
     }));
     let lists = Shared { what: "lists", bound: MAX_ID_LISTS, count: |usage| usage.lists, way_out };
-    sums.extend(lists.sums_in(state, now.values().map(|lists| lists.count).sum(), new_lists));
+    sums.extend(lists.sums_in(state, new_lists));
 
     let mut by_project = BTreeMap::<_, Vec<_>>::new();
     growth
@@ -180,8 +161,7 @@ fn list_sums(state: &ClusterState, now: &BTreeMap<String, Lists>, growth: &[id_l
     let peaks = by_project.into_iter().map(|(project, ids)| (project, peak(ids)));
     let peaks = peaks.filter(|(_, added)| *added > MAX_SMALL_IDS).collect();
     let ids = Shared { what: "ids in all lists", bound: MAX_LISTED_IDS, count: |usage| usage.ids, way_out };
-    let seen = now.values().map(|lists| lists.ids).sum();
-    sums.extend(ids.sums(state, seen, peak(growth.iter().map(|list| list.ids)), &peaks));
+    sums.extend(ids.sums(state, peak(growth.iter().map(|list| list.ids)), &peaks));
     sums
 }
 
@@ -194,14 +174,9 @@ fn peak(changes: impl IntoIterator<Item = isize>) -> usize {
     sums.fold(0, isize::max).unsigned_abs()
 }
 
-async fn count_lists(
-    client: &Client,
-    state: &ClusterState,
-    plan: &Plan,
-) -> Result<BTreeMap<String, Lists>, CommandError> {
-    let own = BTreeSet::from_iter(plan.lists.iter().map(|list| list.environment()));
-    let others = state.environments.keys().filter(|name| state.total.is_none() && !own.contains(*name));
-    let names = Vec::from_iter(own.iter().chain(others.take(OTHER_ENVIRONMENTS_COUNTED)).cloned());
+async fn count_lists(client: &Client, plan: &Plan) -> Result<BTreeMap<String, usize>, CommandError> {
+    let names: BTreeSet<_> = plan.lists.iter().map(|list| list.environment()).collect();
+    let names: Vec<_> = names.into_iter().collect();
     let mut counted = BTreeMap::new();
     for names in names.chunks(CONCURRENT_CALLS) {
         let calls = JoinSet::from_iter(names.iter().cloned().map(|name| {
@@ -210,10 +185,7 @@ async fn count_lists(
         }));
         for answer in calls.join_all().await {
             let (name, lists) = answer?;
-            counted.insert(
-                name,
-                Lists { count: lists.len(), ids: lists.iter().map(|it| it.ids as usize).sum() },
-            );
+            counted.insert(name, lists.len());
         }
     }
     Ok(counted)
@@ -257,10 +229,10 @@ mod tests {
         assert!(first_refusal(sums(&state, &plan(1_001, 1))).contains("1001 to the 0 running rollouts"));
         assert_eq!(first_refusal(sums(&state, &plan(1_001, 0))), "", "a first version has no rollout");
 
-        state.environments.extend((1..MAX_ENVIRONMENTS).map(|it| (it.to_string(), Default::default())));
+        state.total.environments = MAX_ENVIRONMENTS as u64 - 1;
         assert_eq!(first_refusal(sums(&state, &plan(1, 0))), "");
         assert!(first_refusal(sums(&state, &plan(2, 0))).contains("2 to the 19999 environments"));
-        state.projects.extend((0..MAX_PROJECTS).map(|it| it.to_string()));
+        state.total.projects = MAX_PROJECTS as u64;
         assert!(first_refusal(sums(&state, &plan(1, 0))).contains("1 to the 20000 projects"));
     }
 
@@ -277,7 +249,7 @@ mod tests {
         };
         let project = plan(1).changes[0].project.clone();
         let mut state = ClusterState::default();
-        state.total = Some(usage(19_980));
+        state.total = usage(19_980);
         state.usage.insert(project.clone(), usage(10));
         assert_eq!(first_refusal(sums(&state, &plan(6))), "", "the cluster has no shares yet");
         state.keeps_pins = true;
@@ -288,11 +260,13 @@ mod tests {
 
     #[test]
     fn bounds_refuse_peak_of_ids() {
-        let now = BTreeMap::from([("a/b".to_owned(), Lists { count: 10, ids: MAX_LISTED_IDS - 5 })]);
+        let now = BTreeMap::from([("a/b".to_owned(), 10)]);
+        let mut state = ClusterState::default();
+        state.total.ids = MAX_LISTED_IDS as u64 - 5;
         let refusal = |ids: [isize; 2]| {
             let growth =
                 ids.map(|ids| id_lists::Growth { environment: "a/b".to_owned(), is_new: false, ids });
-            first_refusal(list_sums(&ClusterState::default(), &now, &growth))
+            first_refusal(list_sums(&state, &now, &growth))
         };
         assert_eq!(refusal([2, 3]), "");
         assert_eq!(refusal([-9, 9]), "");

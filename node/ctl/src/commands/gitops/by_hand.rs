@@ -2,7 +2,7 @@
 //!
 //! This protects an environment until it has a source, because pins know nothing of earlier changes. The history is
 //! the only record: the message of a change of objects begins with what it did, and that of the first `apply` after
-//! it begins with [`RECONCILED`]. An older `apply` always reads the history, so this one goes on writing the mark.
+//! it begins with [`RECONCILED`].
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

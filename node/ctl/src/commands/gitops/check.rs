@@ -120,7 +120,7 @@ async fn of_release(
             hint,
         ));
     }
-    // A kill switch that changes nothing makes a pin without a version, and an older plan has no pins.
+    // A kill switch that changes nothing makes a pin without a version.
     // The checks of a plan that waited compared with the document from before the rollout.
     let is_idle = state.running(&name).is_none();
     let has_waited = is_idle && release.waits_for.is_some();
@@ -204,11 +204,7 @@ fn texts(undone: &[Undoing<'_>]) -> String {
     }
 }
 
-fn unaccepted(name: &str, release: &mut PlannedRelease, overrides: &Overrides) -> Option<Problem> {
-    // Plans from older versions have only `format_now`.
-    if release.format_now.is_some() && release.needs.is_empty() {
-        release.needs.push(Accept::Format.as_str().to_owned());
-    }
+fn unaccepted(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Option<Problem> {
     let message = format!("{name} needs `{}`", overrides.missing(&release.needs)?);
     if release.format_now.is_some() && !overrides.has(Accept::Format) {
         let hint = "the ending of a file is its format, as in production.statsig.json";

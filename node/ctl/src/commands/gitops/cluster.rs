@@ -22,7 +22,6 @@ use meridian_client::{Client, Error};
 use super::pins::OtherPin;
 use super::token::{Right, Token};
 use super::writes;
-use crate::commands::environments::is_upgrade_needed;
 use crate::commands::rollout::policy::Status;
 use crate::commands::rollout::settings::Definition;
 use crate::error::CommandError;
@@ -36,8 +35,8 @@ const MIN_RESTORED_REVISION: u64 = 100_000_000_000_000;
 pub(super) struct ClusterState {
     /// The projects that were asked for.
     pub(super) scope: BTreeSet<String>,
-    /// What the cluster holds of its bounds. `None` if the state has all projects that the token may read instead.
-    pub(super) total: Option<Usage>,
+    /// What the cluster holds of its bounds. Empty if the scope is, because such a plan adds only policies.
+    pub(super) total: Usage,
     /// By project.
     pub(super) usage: BTreeMap<String, Usage>,
     pub(super) was_restored: bool,
@@ -48,8 +47,6 @@ pub(super) struct ClusterState {
     pub(super) environments: BTreeMap<String, Environment>,
     /// The quotas of the projects that have one.
     pub(super) limits: BTreeMap<String, Quota>,
-    /// Includes the quotas of keys.
-    pub(super) limit_count: usize,
     pub(super) policies: BTreeMap<String, Definition>,
     /// By `project/environment`.
     rollouts: BTreeMap<String, EnvironmentRollout>,
@@ -82,14 +79,7 @@ impl ClusterState {
             );
             projects.insert(project.name);
         }
-        if environments.values().any(|head| head.version > 0 && head.digest.is_empty()) {
-            return Err(CommandError::local(
-                "the node that answered is too old to report which documents it has",
-            )
-            .hint("upgrade it, or name another one with --endpoints"));
-        }
         let limits = found.limits.into_iter();
-        let limit_count = limits.len();
         let pinning = found.environments.unwrap_or_default();
         let keeps_pins = pinning.state_version >= PINS_STATE_VERSION;
         let pinning = pinning.environments.into_iter();
@@ -99,7 +89,7 @@ impl ClusterState {
         });
         Ok(Self {
             scope: scope.clone(),
-            total: found.total,
+            total: found.total.unwrap_or_default(),
             usage: found.usage.into_iter().collect(),
             was_restored,
             cluster_id: status.cluster_id,
@@ -107,7 +97,6 @@ impl ClusterState {
             projects,
             environments,
             limits: of_project.collect(),
-            limit_count,
             keeps_pins,
             pinning: pinning.map(|it| (format!("{}/{}", it.project, it.environment), it)).collect(),
             policies,
@@ -225,10 +214,6 @@ impl ClusterState {
         self.running.get(name).map(|rollout| rollout.base.version)
     }
 
-    pub(super) fn running_count(&self) -> usize {
-        self.running.len()
-    }
-
     /// Like [`Self::running`], if the rollout has this document, or had it before a switch.
     pub(super) fn rolling_out(&self, name: &str, digest: &String) -> Option<String> {
         self.running(name)
@@ -274,25 +259,19 @@ impl ClusterState {
     }
 }
 
-/// Lists everything instead if the node is too old, or if the scope is empty.
+/// Lists everything if the scope is empty.
 async fn get_projects(client: &Client, scope: &BTreeSet<String>) -> Result<GetProjectsResponse, Error> {
     if !scope.is_empty() {
         let mut request = GetProjectsRequest::default();
         request.projects = scope.iter().cloned().collect();
-        match client.get_projects(request).await {
-            Err(error) if is_upgrade_needed(&error) => {}
-            found => return found,
-        }
+        return client.get_projects(request).await;
     }
     let mut all = GetProjectsResponse::default();
     // Comes before the versions, because the node catches up with the leader for it.
     all.rollouts = Some(client.describe_rollouts(ListRolloutsRequest::default()).await?);
     all.projects = client.projects().await?;
     all.limits = client.list_limits().await?.limits;
-    all.environments = match client.environments(ListEnvironmentsRequest::default()).await {
-        Err(error) if is_upgrade_needed(&error) => None,
-        listed => Some(listed?),
-    };
+    all.environments = Some(client.environments(ListEnvironmentsRequest::default()).await?);
     Ok(all)
 }
 

@@ -31,7 +31,6 @@ pub(super) struct Plan {
     #[serde(flatten)]
     pub(super) overrides: Overrides,
     pub(super) changes: Vec<PlannedRelease>,
-    #[serde(default)]
     pub(super) lists: Vec<PlannedList>,
     pub(super) limits: Vec<ChangedQuota>,
     #[serde(flatten)]
@@ -41,7 +40,6 @@ pub(super) struct Plan {
     /// The unchanged files that `apply` sends all the same.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) agreements: Vec<Agreement>,
-    /// Plans from older versions lack this field.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) matched: Vec<Matched>,
     /// By project.
@@ -81,8 +79,8 @@ pub(super) struct OnItsWay {
     pub(super) project: String,
     pub(super) environment: String,
     pub(super) rollout: String,
-    /// The version that began the rollout. Plans from older versions lack this field.
-    pub(super) version: Option<u64>,
+    /// The version that began the rollout.
+    pub(super) version: u64,
     /// Objects were changed in the middle of the rollout, and the file lacks that.
     pub(super) changed_by_hand: bool,
 }
@@ -266,9 +264,10 @@ impl Plan {
         let has_format = head.format == file.format.number();
         let is_newest = head.digest == digest && has_format;
         let agreed = |document| Subject::Document { version: head.version, document };
-        if let Some(rollout) = state.rolling_out(&name, &digest).filter(|_| has_format) {
+        if let Some(rollout) = state.rolling_out(&name, &digest).filter(|_| has_format)
+            && let Some(version) = state.running_version(&name)
+        {
             let (project, environment) = file.environment.parts();
-            let version = state.running_version(&name);
             self.on_its_way.push(OnItsWay {
                 project,
                 environment,

@@ -39,8 +39,7 @@ pub(super) struct PlannedRelease {
     pub(super) format: DocumentFormat,
     /// The current format, if it changes.
     pub(super) format_now: Option<String>,
-    /// The values of `--accept` that this change needs. Plans from older versions lack this field.
-    #[serde(default)]
+    /// The values of `--accept` that this change needs.
     pub(super) needs: Vec<String>,
     /// The policy that the release follows.
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -71,8 +70,7 @@ pub(super) struct PlannedAbort {
     pub(super) suffices: bool,
 }
 
-/// The emergency changes that a document would undo. The first two fields include the pins, because an older
-/// `apply` reads only those.
+/// The emergency changes that a document would undo. The first two fields include the pins.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Undoes {
     /// Why this document, or a part of it, was taken away before.
@@ -318,10 +316,6 @@ pub(super) async fn dry_run(
                     && options.when_busy() != WhenBusy::Replace =>
             {
                 options.set_when_busy(WhenBusy::Replace);
-            }
-            // An older node validates first, so the document is valid. `apply` creates the environment.
-            Err(Error::NotFound { .. }) if !state.environments.contains_key(&name) => {
-                return Ok(DryRun::default());
             }
             Err(error) => return Err(error),
         }

@@ -175,7 +175,7 @@ async fn publish(applier: &Applier<'_>, release: &PlannedRelease) -> Result<Writ
     let mut options = applier.overrides.document_options(&release.undoes.pins);
     options.expect_version = Some(release.expect_version);
     options.message.clone_from(&applier.message);
-    // For an older `apply`, the mark also keeps a commit's subject from passing for a change of objects.
+    // The mark also keeps a commit's subject from passing for a change of objects.
     if release.undoes.changed_by_hand.is_some() || by_hand::is_change_of_objects(&options.message) {
         let marked = format!("{RECONCILED} {}", options.message);
         marked[..marked.floor_char_boundary(MAX_TEXT_BYTES)].trim_end().clone_into(&mut options.message);

@@ -1,4 +1,4 @@
-//! `meridian history` and `meridian flag history`: releases, with their origins where the node has them.
+//! `meridian history` and `meridian flag history`: releases, with their origins where the cluster has recorded them.
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -11,7 +11,6 @@ use serde::Serialize;
 use tokio::time::Instant;
 
 use super::MAX_PAGE_RELEASES;
-use crate::commands::environments::is_upgrade_needed;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
@@ -26,14 +25,7 @@ pub(crate) async fn run(
     limit: u32,
     output: Output,
 ) -> Result<(), Exit> {
-    let history = match fetch(client, at, None, limit, output).await {
-        Err(error) if is_upgrade_needed(&error) => {
-            let releases = super::releases(client, at, limit).await?;
-            History { id: None, releases: releases.into_iter().map(Entry::from).collect() }
-        }
-        history => history?,
-    };
-    output.show(&history)
+    output.show(&fetch(client, at, None, limit, output).await?)
 }
 
 pub(crate) async fn of_object(
@@ -147,8 +139,13 @@ mod tests {
 
     #[test]
     fn history_matches_golden() {
+        let entry = |release| {
+            let mut entry = HistoryEntry::default();
+            entry.release = Some(release);
+            Entry::from(entry)
+        };
         check(
-            &History { id: None, releases: vec![release(2, 1, "broke\n").into(), release(1, 0, "").into()] },
+            &History { id: None, releases: vec![entry(release(2, 1, "broke\n")), entry(release(1, 0, ""))] },
             "VERSION  PUBLISHED                AUTHOR  FORMAT   SIZE    DIGEST        MESSAGE\n\
              2        2024-10-03 23:59:55 UTC  alice   statsig  430 KB  9f86d081884c  broke\\n (rollback to 1)\n\
              1        2024-10-03 23:59:55 UTC  alice   statsig  430 KB  9f86d081884c\n",

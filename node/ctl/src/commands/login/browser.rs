@@ -75,7 +75,6 @@ pub(super) async fn authorize(
             .hint(format!("the client at the issuer needs the redirect URI {redirect_uri}"))
     })?;
     let mut request = SignInRequest::default();
-    request.needs = code_flow::REVISION;
     request.code = Some(outcome.map_err(|error| CommandError::new(Kind::NotAllowed, error.to_string()))?);
     Ok(request)
 }

@@ -108,7 +108,7 @@ pub(super) async fn list(client: &Client, at: Option<&EnvironmentName>) -> Resul
     Ok(Mirrors { mirrors: client.mirrors(request).await?.mirrors.into_iter().map(Mirror::from).collect() })
 }
 
-/// The mirrors that are overdue or paused. Empty if the leader is old or slow.
+/// The mirrors that are overdue or paused. Empty if the leader is slow or does not answer.
 pub(crate) async fn glance(client: &Client) -> Vec<Mirror> {
     let Ok(Ok(Mirrors { mut mirrors })) = tokio::time::timeout(glance_time(client), list(client, None)).await
     else {

@@ -4,12 +4,11 @@ use std::io::{self, Write};
 
 use clap::Args;
 use meridian_api::views::{Additions, Entry, Object, Objects, Pin};
+use meridian_client::Client;
 use meridian_client::proto::admin::ListObjectsRequest;
-use meridian_client::proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse};
-use meridian_client::{Client, Error};
+use meridian_client::proto::admin_v2::DescribeObjectsRequest;
 
 use super::questions::Source;
-use crate::commands::environments::is_upgrade_needed;
 use crate::flags::or_empty;
 use crate::output::{Exit, Output};
 use crate::table::Table;
@@ -72,10 +71,10 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         limit: PAGE_SIZE,
         after: String::new(),
     });
-    let mut first = page(client, &request).await?;
+    let mut first = client.describe_objects(request.clone()).await?;
     for _ in 1..MAX_REQUESTS_WHILE_PENDING {
         if first.last_changes_pending || first.faults_pending {
-            first = page(client, &request).await?;
+            first = client.describe_objects(request.clone()).await?;
         }
     }
     if version == 0 {
@@ -91,7 +90,7 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         } else {
             base.after.clone_from(&last.id);
         }
-        let next = Objects::from(page(client, &request).await?);
+        let next = Objects::from(client.describe_objects(request.clone()).await?);
         all.more = next.more;
         all.objects.extend(next.objects);
     }
@@ -102,18 +101,6 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         output.note("the node has not checked yet which flags it can evaluate: list again for their faults");
     }
     output.show(&all)
-}
-
-/// An older node lists the objects without the additions.
-async fn page(client: &Client, request: &DescribeObjectsRequest) -> Result<DescribeObjectsResponse, Error> {
-    match client.describe_objects(request.clone()).await {
-        Err(error) if is_upgrade_needed(&error) && request.search.is_empty() && !request.by_last_change => {
-            let mut response = DescribeObjectsResponse::default();
-            response.base = Some(client.objects(request.base.clone().unwrap_or_default()).await?);
-            Ok(response)
-        }
-        described => described,
-    }
 }
 
 fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 4] {

@@ -5,7 +5,6 @@ use std::io::{self, Write};
 use meridian_api::views::{Traffic, TrafficSource, rate_text};
 use meridian_client::Client;
 
-use crate::commands::environments::is_upgrade_needed;
 use crate::table::{Column, write_table};
 use crate::text::{clean, counted};
 use crate::view::View;
@@ -26,12 +25,12 @@ const COLUMNS: &[Column<TrafficSource>] = &[
 
 /// With `project`, keeps only its environments. A failure is a part of the result, because the quotas are known.
 pub(super) async fn of(client: &Client, project: Option<&str>) -> Traffic {
-    let missing = |why: String| Traffic { uncounted: vec![why], ..Traffic::default() };
-    let older = || missing("the node that answers is older than 0.4.0, and collects no traffic".to_owned());
     let mut traffic = match client.describe_cluster().await {
-        Ok(described) => described.traffic.map_or_else(older, Traffic::from),
-        Err(error) if is_upgrade_needed(&error) => older(),
-        Err(error) => missing(format!("no node has reported its traffic: {error}")),
+        Ok(described) => Traffic::from(described.traffic.unwrap_or_default()),
+        Err(error) => Traffic {
+            uncounted: vec![format!("no node has reported its traffic: {error}")],
+            ..Traffic::default()
+        },
     };
     traffic.sources.retain(|source| project.is_none() || project_of(source) == project);
     traffic

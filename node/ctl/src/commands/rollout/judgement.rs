@@ -32,7 +32,7 @@ const SECOND_LOOK: Duration = Duration::from_millis(400);
 #[derive(Default)]
 pub(crate) struct Seen {
     pub(crate) progress: RolloutProgress,
-    additions: Option<ProgressAdditions>,
+    additions: ProgressAdditions,
     pub(crate) is_rollout_rejected: bool,
     /// The rollout of the version, unless a later one has begun.
     pub(super) rollout: Option<DescribedRollout>,
@@ -41,15 +41,15 @@ pub(crate) struct Seen {
 
 impl Seen {
     pub(crate) fn count(&self) -> ClientCount {
-        ClientCount::new(&self.progress, self.additions.as_ref())
+        ClientCount::new(&self.progress, &self.additions)
     }
 
     pub(super) fn unreachable_regions(&self) -> &[String] {
-        self.additions.as_ref().map_or(&[], |it| &it.unreachable_regions)
+        &self.additions.unreachable_regions
     }
 
     fn reaches(&self, goal: Goal) -> bool {
-        let has_uncounted = self.additions.as_ref().is_some_and(|it| it.has_overflowed || it.has_silent_node);
+        let has_uncounted = self.additions.has_overflowed || self.additions.has_silent_node;
         goal.is_reached(&self.progress) && !(has_uncounted && goal.is_for_all_clients())
     }
 }
@@ -60,13 +60,13 @@ pub(crate) async fn poll(client: &Client, at: &EnvironmentName, version: u64) ->
     let described = client
         .describe_rollouts(ListRolloutsRequest { project, environment, running: false, version })
         .await?;
-    let results = Results::of(&described, version);
+    let results = Results::of(&described);
     let rollout = DescribedRollout::all(&described).last().filter(|it| it.has_version(version));
     let progress =
         described.base.and_then(|it| it.progress).ok_or(Error::Malformed { missing: "progress" })?;
     Ok(Seen {
         progress,
-        additions: described.progress,
+        additions: described.progress.unwrap_or_default(),
         is_rollout_rejected: described.is_rollout_rejected,
         rollout,
         results,
@@ -129,7 +129,6 @@ impl Watch {
         let is_served = seen.reaches(self.goal);
         let count = seen.count();
         let Seen { progress, additions, rollout, results, .. } = seen;
-        let additions = additions.unwrap_or_default();
         let total_bake_time = rollout.as_ref().map(DescribedRollout::total_bake_time);
         let rollout = rollout.map(Rollout::from);
         let state = progress.state();
@@ -322,7 +321,7 @@ mod tests {
             additions.awaited_clients = 1;
             let progress =
                 RolloutProgress { state: State::Done.into(), in_all_regions: true, ..Default::default() };
-            Seen { progress, additions: Some(additions), ..Seen::default() }
+            Seen { progress, additions, ..Seen::default() }
         };
         let mut watch = watch("done");
         assert!(!watch.judge(seen()).is_final);
@@ -360,7 +359,7 @@ mod tests {
         check(
             &late,
             "LAGGARD  REGION   KEY  HAS  WHY\nnode 5   eu-west       -    does not answer\n",
-            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"unconfirmed":["node 5 in eu-west does not answer"],"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"rollout":null}"#,
+            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"reported_clients":0,"missing_clients":0,"unconfirmed":["node 5 in eu-west does not answer"],"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"rollout":null}"#,
         );
         assert!(late.result.unwrap_err().text().contains(
             "not in time: version 42 was sent to 970 of 1000 connected clients; node 5 in eu-west does not answer"
@@ -382,9 +381,8 @@ mod tests {
             RolloutProgress { state: State::Done.into(), in_all_regions: true, ..Default::default() };
         let mut seen = Seen { progress, ..Seen::default() };
         for has_overflowed in [true, false] {
-            let additions = seen.additions.get_or_insert_default();
-            additions.has_overflowed = has_overflowed;
-            additions.has_silent_node = !has_overflowed;
+            seen.additions.has_overflowed = has_overflowed;
+            seen.additions.has_silent_node = !has_overflowed;
             let reached =
                 ["done", "clients:99%", "clients:100%"].map(|goal| seen.reaches(goal.parse().unwrap()));
             assert_eq!(reached, [true, true, false]);

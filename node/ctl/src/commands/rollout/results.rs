@@ -1,7 +1,5 @@
 //! What a wait says about the ended stages, so that a finished rollout does not read as a tested one.
 
-use meridian_api::released_texts;
-use meridian_client::proto::admin::Rollout;
 use meridian_client::proto::admin_v2::{DescribeRolloutsResponse, StageVerdict};
 use serde::Serialize;
 
@@ -21,21 +19,14 @@ pub(crate) struct Results {
 
 impl Results {
     /// The results of the version that the request has named.
-    pub(crate) fn of(described: &DescribeRolloutsResponse, version: u64) -> Self {
-        // An older node has them only in its last rollout.
-        let of_last = || {
-            let last = described.base.as_ref()?.environments.last()?.rollout.as_ref()?;
-            (last.version..=last.newest_version).contains(&version).then(|| ended(last))
-        };
-        let results = if described.results.is_empty() {
-            of_last().unwrap_or_default()
-        } else {
-            described.results.clone()
-        };
-        let mut verdicts = Vec::from_iter(described.verdicts());
-        if verdicts.len() != results.len() {
-            verdicts = results.iter().map(|result| released_texts::stage_verdict(result)).collect();
-        }
+    pub(crate) fn of(described: &DescribeRolloutsResponse) -> Self {
+        let results = described.results.clone();
+        // The getter would skip a verdict that this command does not know, and shift the later ones.
+        let verdicts: Vec<_> = described
+            .verdicts
+            .iter()
+            .map(|verdict| StageVerdict::try_from(*verdict).unwrap_or_default())
+            .collect();
         let untested = (1..).zip(&verdicts).filter(|(_, verdict)| **verdict == StageVerdict::TestedNothing);
         Self { untested_stages: untested.map(|(stage, _)| stage).collect(), results, verdicts }
     }
@@ -54,12 +45,6 @@ impl Results {
     }
 }
 
-fn ended(rollout: &Rollout) -> Vec<String> {
-    let is_done = rollout.state() == meridian_client::proto::admin::rollout::State::Done;
-    let count = rollout.stage.saturating_sub(u32::from(!is_done));
-    rollout.stages.iter().take(count as usize).map(|stage| stage.result.clone()).collect()
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -69,7 +54,10 @@ mod tests {
         let mut described = DescribeRolloutsResponse::default();
         described.results =
             ["good: 5 clients", "tested nothing: no client", "by\nhand"].map(String::from).into();
-        let results = Results::of(&described, 2);
+        described.verdicts = [StageVerdict::Good, StageVerdict::TestedNothing, StageVerdict::Unspecified]
+            .map(i32::from)
+            .into();
+        let results = Results::of(&described);
         assert_eq!(results.untested_stages, [2]);
         assert_eq!(
             results.after("done".to_owned()),

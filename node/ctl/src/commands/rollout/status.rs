@@ -52,7 +52,7 @@ async fn served(client: &Client, listed: &admin::ListRolloutsResponse) -> Option
     };
     let described =
         timeout(environments::glance_time(client), client.describe_rollouts(asked)).await.ok()?.ok()?;
-    let count = ClientCount::new(&described.base?.progress?, described.progress.as_ref());
+    let count = ClientCount::new(&described.base?.progress?, &described.progress?);
     Some(Served { sentence: count.sentence_with_share(&format!("version {version}"))?, version, count })
 }
 

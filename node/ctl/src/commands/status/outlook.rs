@@ -35,8 +35,7 @@ pub(crate) struct Outlook {
     expiring_count: usize,
     faults: Vec<Faults>,
     faulty_environment_count: usize,
-    /// `None` if the node is too old to check any.
-    unchecked_environment_count: Option<usize>,
+    unchecked_environment_count: usize,
     #[serde(skip_serializing_if = "Option::is_none")]
     refusals: Option<Refusals>,
 }
@@ -61,7 +60,7 @@ struct Edge {
     silent_ms: Option<u64>,
     /// It reports, but is not current.
     stale: bool,
-    /// `None` if the edge does not know it, or is too old to tell.
+    /// `None` if the edge does not know it.
     staleness_ms: Option<u64>,
 }
 
@@ -106,7 +105,7 @@ impl From<DescribeClusterResponse> for Outlook {
         Self {
             faults: response.faults.into_iter().map(faults).collect(),
             faulty_environment_count: response.faulty_environment_count as usize,
-            unchecked_environment_count: response.unchecked_environment_count.map(|count| count as usize),
+            unchecked_environment_count: response.unchecked_environment_count.unwrap_or_default() as usize,
             edges: response.edges.into_iter().map(edge).collect(),
             edge_count: response.edge_count as usize,
             expiring: response.expiring.into_iter().map(credential).collect(),
@@ -170,8 +169,8 @@ impl Outlook {
         let more = self.faulty_environment_count.saturating_sub(self.faults.len());
         let more = (more > 0)
             .then(|| format!("nodes cannot evaluate flags of {}", counted(more, "more environment")));
-        let unchecked = self.unchecked_environment_count.filter(|count| *count > 0).map(|count| {
-            let environments = counted(count, "environment");
+        let unchecked = (self.unchecked_environment_count > 0).then(|| {
+            let environments = counted(self.unchecked_environment_count, "environment");
             format!("this node has not checked the flags of {environments} yet: ask again")
         });
         listed.chain(more).chain(unchecked)

@@ -166,8 +166,7 @@ fn planted(bug: &str) -> bool {
     std::env::var_os("MERIDIAN_PLANTED").is_some_and(|named| named == bug)
 }
 
-// New public structs and enums are `#[non_exhaustive]`. Released ones never change, because applications
-// construct and match them, as `tests/released.rs` does.
+// New public structs and enums are `#[non_exhaustive]`.
 pub use admin::accept::Accept;
 pub use admin::backup::Backup;
 pub use admin::events::LiveEvents;
@@ -194,6 +193,3 @@ pub use subscription::Subscription;
 pub use tls::Tls;
 pub use upstream::{FreshnessProver, Upstream, UpstreamEvent};
 pub use watch::{Event, Watch};
-
-// Released aliases.
-pub use upstream::{FreshnessProver as Witness, UpstreamEvent as News};

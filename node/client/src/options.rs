@@ -46,14 +46,8 @@ impl Options {
     /// The most endpoints of one client. Each needs a connection.
     pub const MAX_ENDPOINTS: usize = 64;
 
-    /// Alias of [`Options::MAX_ENDPOINTS`].
-    pub const ENDPOINTS: usize = Self::MAX_ENDPOINTS;
-
     /// The longest deadline: one day.
     pub const MAX_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
-
-    /// Alias of [`Options::MAX_DEADLINE`].
-    pub const LONGEST: Duration = Self::MAX_DEADLINE;
 
     /// Whether the client uses only TLS with this endpoint, which need not be a configured one.
     pub fn speaks_tls(&self, endpoint: &Endpoint) -> bool {

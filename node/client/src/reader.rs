@@ -38,11 +38,6 @@ impl Reader {
         self
     }
 
-    /// Alias of [`Reader::consistency`].
-    pub fn demand(self, demand: Demand) -> Self {
-        self.consistency(demand)
-    }
-
     /// Returns the newer of the node's config and the held one, with the freshness of this response.
     pub async fn read(&self) -> Result<Arc<Config>, Error> {
         let held = self.held.load_full();

@@ -204,11 +204,6 @@ impl Upstream {
         }
     }
 
-    /// Alias of [`Upstream::prover`].
-    pub fn witness(&self) -> FreshnessProver {
-        self.prover()
-    }
-
     /// Returns the next event. `ask` builds the request when a stream is opened. Cancel safe.
     ///
     /// An error is a node's definite response, such as a token without the edge role. Another call retries

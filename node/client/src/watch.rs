@@ -161,11 +161,6 @@ impl Watch {
         self
     }
 
-    /// Alias of [`Watch::consistency`].
-    pub fn demand(self, demand: Demand) -> Self {
-        self.consistency(demand)
-    }
-
     /// Asks for no heartbeats, as a client may that calls `WatchConfig` itself.
     #[cfg(feature = "simulation")]
     pub fn without_heartbeats(mut self) -> Self {

@@ -221,7 +221,7 @@ async fn response_without_release_is_malformed() {
 fn options_invalid_are_refused() {
     let endpoint: Endpoint = "127.0.0.1:1".parse().unwrap();
     let no_endpoint = Options::new([]);
-    let too_many = Options::new(vec![endpoint.clone(); Options::ENDPOINTS + 1]);
+    let too_many = Options::new(vec![endpoint.clone(); Options::MAX_ENDPOINTS + 1]);
     let bad_token = Options { token: Some("line\nbreak".into()), ..Options::new([endpoint]) };
     for options in [no_endpoint, too_many, bad_token] {
         assert!(matches!(Client::new(options), Err(Error::Options(_))));

@@ -244,7 +244,8 @@ async fn consistent_watch_skips_stale_node() {
     let (a, b) = (Node::start(Act::Say(stale(3))), Node::start(Act::Serve));
     b.pushes(&[4]);
     let demand = Demand { max_staleness_ms: Some(500), ..Demand::default() };
-    let mut watch = client([a.endpoint.clone(), b.endpoint.clone()]).watch("shop", "live", 0).demand(demand);
+    let mut watch =
+        client([a.endpoint.clone(), b.endpoint.clone()]).watch("shop", "live", 0).consistency(demand);
     let Event::Disconnected { why, .. } = watch.next().await.unwrap() else { panic!("it was taken") };
     assert_eq!(why, "only at 3");
     while !matches!(watch.next().await.unwrap(), Event::Config(_)) {}

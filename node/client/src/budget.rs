@@ -91,6 +91,7 @@ mod tests {
         tokio::time::advance(std::time::Duration::from_millis(150)).await;
         assert!(budget.take() && !budget.take());
         tokio::time::advance(std::time::Duration::from_secs(3_600)).await;
-        assert_eq!((0..10).filter(|_| budget.take()).count(), 3);
+        let taken: [bool; 5] = std::array::from_fn(|_| budget.take());
+        assert_eq!(taken, [true, true, true, false, false]);
     }
 }

@@ -54,7 +54,10 @@ impl Credential {
         let replaced = tokio::spawn(async move {
             let mut renewed_at = this.renewed_at.lock().await;
             let is_due = renewed_at.is_none_or(|at| at.elapsed() >= RENEWAL_PAUSE);
-            if let Some(renew) = this.renew.as_ref().filter(|_| is_due && this.header() == denied) {
+            if let Some(renew) = &this.renew
+                && is_due
+                && this.header() == denied
+            {
                 match renew().await.and_then(|token| bearer(&token)) {
                     Ok(header) if Some(&header) == denied.as_ref() => {}
                     Ok(header) => {

@@ -275,8 +275,10 @@ impl Caller {
                 }
             };
             let silent = &attempts[attempts.len() - 1].peer;
-            let next = hedge_target(others, silent).filter(|_| budget.take());
-            if let Some(next) = next.and_then(|at| others.remove(at)) {
+            if let Some(at) = hedge_target(others, silent)
+                && budget.take()
+                && let Some(next) = others.remove(at)
+            {
                 counter.fetch_add(1, Relaxed);
                 attempts.push(start(next));
             }

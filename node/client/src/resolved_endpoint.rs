@@ -65,7 +65,10 @@ impl ResolvedEndpoint {
 
     /// Why no node is known; `None` if some are.
     pub(crate) fn problem(&self) -> Option<String> {
-        let name = self.name.as_ref().filter(|_| lock(&self.peers).is_empty())?;
+        let name = self.name.as_ref()?;
+        if !lock(&self.peers).is_empty() {
+            return None;
+        }
         let failure = lock(&name.state).failure.clone();
         Some(failure.unwrap_or_else(|| "its name has not been looked up yet".to_owned()))
     }

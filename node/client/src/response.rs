@@ -128,7 +128,10 @@ impl Config {
 
     /// Extracts the config from a stream message; `None` for a "not modified" message.
     pub(crate) fn pushed(message: WatchConfigUpdate) -> Option<Self> {
-        let release = message.release.filter(|_| !message.not_modified)?;
+        if message.not_modified {
+            return None;
+        }
+        let release = message.release?;
         Some(Self { release, freshness: message.freshness.unwrap_or_default(), document: message.document })
     }
 }

@@ -245,7 +245,9 @@ impl Watch {
                 }
                 Step::Disconnected(disconnect) => break disconnect,
                 Step::Move(Move { to, reason }) => {
-                    if let Some(own) = self.stream.peer().upgrade().filter(|_| reason == Reason::Stale) {
+                    if reason == Reason::Stale
+                        && let Some(own) = self.stream.peer().upgrade()
+                    {
                         let fault = match self.progress.is_superseded {
                             true => "was left out when the cluster was recovered or restored",
                             false => "is stale",
@@ -315,7 +317,9 @@ impl Watch {
             self.stream.restart_at(self.stream.peer().upgrade());
             return None;
         }
-        if let Some(release) = message.release.as_ref().filter(|_| !message.patch.is_empty()) {
+        if let Some(release) = &message.release
+            && !message.patch.is_empty()
+        {
             let held = self.document.as_deref().unwrap_or_default();
             let Some(document) = self.stream.caller.patched(held, &message.patch, release) else {
                 self.document = None;

@@ -131,10 +131,11 @@ impl Global {
         let source = match given(&self.token_file) {
             // A pipe can be read only once.
             Some(path) => path.is_file().then(|| TokenSource::File(path.to_owned())),
-            None => context.token_source().filter(|_| options.token.is_none() && foreign.is_none()),
+            None if options.token.is_none() && foreign.is_none() => context.token_source(),
+            None => None,
         };
         let tls_files = self.tls_files(&context);
-        let pipeline = context.pipeline.filter(|_| options.token.is_none());
+        let pipeline = if options.token.is_none() { context.pipeline } else { None };
         Ok(Connection { options, source, pipeline, tls_files })
     }
 

@@ -139,7 +139,7 @@ fn with_arguments(command: &str, placeholders: &[&str]) -> String {
         let (rest, inside) = (characters.as_str(), open.last().copied());
         let is_variable = inside != Some('\'') && script.ends_with('$') && !script.ends_with("\\$");
         let found = (1..).zip(placeholders).find_map(|(number, it)| Some((number, rest.strip_prefix(it)?)));
-        if let Some((number, after)) = found.filter(|_| !is_variable) {
+        if !is_variable && let Some((number, after)) = found {
             script.push_str(&match inside {
                 Some('\'') => format!(r#"'"${number}"'"#),
                 Some('"') => format!("${{{number}}}"),

@@ -134,7 +134,7 @@ impl Provider {
         ];
         let methods = metadata.token_endpoint_auth_methods_supported.as_ref();
         let takes_header = methods.is_none_or(|methods| methods.iter().any(|it| it == "client_secret_basic"));
-        if let Some(secret) = client_secret.filter(|_| takes_header) {
+        if takes_header && let Some(secret) = client_secret {
             // RFC 6749 has the issuer decode both. This encodes no more than needed, because Glewlwyd does not decode.
             let encoded = |text: &str| text.replace('%', "%25").replace('+', "%2B").replace(':', "%3A");
             let request =

@@ -97,8 +97,11 @@ impl Changed {
 
 impl ChangedObjects {
     pub fn new(request: &WriteRequest, response: WriteResponse) -> Self {
-        let queued =
-            response.queued.clone().filter(|_| response.effect() == Effect::Queued).map(Queued::from);
+        let queued = if response.effect() == Effect::Queued {
+            response.queued.clone().map(Queued::from)
+        } else {
+            None
+        };
         let newest = config::Release { version: response.newest_version, ..Default::default() };
         let schedule = response.schedule.unwrap_or_default();
         let mut consequences = response.consequences.into_iter();

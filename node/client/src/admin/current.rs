@@ -136,11 +136,13 @@ impl Opinion {
     }
 
     fn of_refusal(status: Status) -> Result<Self, Status> {
-        let doubt = Doubt::of_metadata(status.metadata()).filter(|_| status.code() == Code::NotFound);
-        match (doubt, classify(&status)) {
-            (Some(doubt), AttemptError::Final(error)) => Ok(Self { result: Err(error), doubt: Some(doubt) }),
-            _ => Err(status),
+        if status.code() == Code::NotFound
+            && let Some(doubt) = Doubt::of_metadata(status.metadata())
+            && let AttemptError::Final(error) = classify(&status)
+        {
+            return Ok(Self { result: Err(error), doubt: Some(doubt) });
         }
+        Err(status)
     }
 
     /// Also notes the node's staleness, so that the next read begins with a current one.

@@ -58,7 +58,8 @@ pub(crate) fn run(global: &Global, command: ContextCommand, output: Output) -> R
         ContextCommand::Set { name, token_command } => {
             let token_file = absolute(&global.token_file)?;
             let context = Context { token_file, token_command, ..global.to_context()? };
-            let token = global.given_token()?.filter(|_| context.token_source().is_none());
+            let given = global.given_token()?;
+            let token = if context.token_source().is_none() { given } else { None };
             let stored = contexts.store(&name, context, token.as_ref())?;
             let row = Row::new(&contexts, &name, stored);
             output.show(&line(row, |row, _| {

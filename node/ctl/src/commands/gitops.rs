@@ -129,7 +129,9 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
         (None, None) => return Err(CommandError::local("neither a directory nor a plan was given").into()),
     };
     // The cluster would refuse the first write that has the flag, which may be in the middle.
-    if let Some(flag) = plan.overrides.flag().filter(|_| token.is_policy_only) {
+    if token.is_policy_only
+        && let Some(flag) = plan.overrides.flag()
+    {
         let message =
             format!("{flag} takes a publisher who may override policies, and the token is policy-only");
         let hint = format!("plan and apply without {flag}, or apply with the token of a person");

@@ -192,7 +192,8 @@ pub(crate) async fn logout(global: &Global, output: Output) -> Result<(), Exit> 
             if connection.options.token.is_some_and(|token| token.expose().starts_with(SIGN_IN_PREFIX)) => {}
         Err(error) => return Err(CommandError::hint_if_unknown(error, "repeat the command").into()),
     }
-    let name = global.context_name()?.filter(|_| is_of_context);
+    let selected = global.context_name()?;
+    let name = if is_of_context { selected } else { None };
     if let Some(name) = &name {
         let contexts = Contexts::of_user()?;
         contexts.store(name, Context { token_file: None, pipeline: None, ..contexts.load(name)? }, None)?;

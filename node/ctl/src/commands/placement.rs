@@ -121,7 +121,11 @@ async fn set_placement(client: &Client, set: SetPlacement) -> Result<admin::Plac
         (true, true) => Vec::new(),
         (true, false) => current.regions,
     };
-    let repair_after_ms = repair_after.map(millis).or(current.repair_after_ms.filter(|_| !no_repair));
+    let repair_after_ms = match repair_after {
+        Some(after) => Some(millis(after)),
+        None if no_repair => None,
+        None => current.repair_after_ms,
+    };
     let mut forced = format!("meridian placement set {} --force", regions.join(","));
     forced.extend(repair_after.map(|after| format!(" --repair-after {}ms", millis(after))));
     forced.extend(no_repair.then_some(" --no-repair"));

@@ -84,7 +84,10 @@ impl<'a> Resource<'a> {
     }
 
     fn flag_set(&self) -> Option<String> {
-        let json = self.spec.as_ref().filter(|_| KINDS.contains(&&*self.kind))?.flag_set?.get();
+        if !KINDS.contains(&&*self.kind) {
+            return None;
+        }
+        let json = self.spec.as_ref()?.flag_set?.get();
         // Version v1alpha1 has its JSON in a string.
         Some(serde_json::from_str(json).unwrap_or_else(|_| json.to_owned()))
     }

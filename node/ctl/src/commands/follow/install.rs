@@ -152,7 +152,8 @@ impl<'a> Installer<'a> {
         let old = match last {
             Some(last) => Some(last.content),
             // A file whose reload never ended is not one to go back to.
-            None if awaits_reload => self.file.fallback()?.or(current.filter(|_| !has_document)),
+            None if awaits_reload && has_document => self.file.fallback()?,
+            None if awaits_reload => self.file.fallback()?.or(current),
             None => current,
         };
         let staged = self.file.stage(document)?;

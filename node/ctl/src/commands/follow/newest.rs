@@ -107,8 +107,10 @@ impl Reader {
     }
 
     async fn freshest(&mut self, config: Config) -> Config {
-        let request = self.second_opinion.take().filter(|_| !config.freshness.degraded.is_empty());
-        let Some(request) = request else { return config };
+        let Some(request) = self.second_opinion.take() else { return config };
+        if config.freshness.degraded.is_empty() {
+            return config;
+        }
         self.output.note("the node is stale: asking for a fresh one before the file is replaced");
         match self.client.get_config(request).await {
             Ok(Fetched::Config(fresh)) if fresh.release.version > config.release.version => fresh,

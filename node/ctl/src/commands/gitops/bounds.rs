@@ -67,7 +67,10 @@ impl Shared {
         let total = count(&state.total) as usize;
         let mut sums = vec![Sum { what: what.to_owned(), now: total, added, bound, way_out }];
         // Shares came with the same state version as pins.
-        for (project, added) in by_project.iter().filter(|_| state.keeps_pins) {
+        if !state.keeps_pins {
+            return sums;
+        }
+        for (project, added) in by_project {
             let now = state.usage.get(*project).map_or(0, |usage| count(usage) as usize);
             let bound = max_share((bound + now).saturating_sub(total));
             sums.push(Sum {

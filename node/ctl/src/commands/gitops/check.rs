@@ -145,7 +145,9 @@ async fn of_release(
     let unpinned = unpinned.map(|object| Undoing { id: &object.id, text: object.to_string() });
     let pins = release.undoes.pins.iter().filter(|pin| !pin.taken_back);
     problems.extend(pinned(&name, unlifted(pins, overrides).chain(unpinned).collect()));
-    problems.extend(unaccepted(&name, release, overrides).filter(|_| is_idle));
+    if is_idle {
+        problems.extend(unaccepted(&name, release, overrides));
+    }
     Ok(problems)
 }
 

@@ -139,9 +139,12 @@ impl ClusterState {
 
     /// Says which right the token lacks, if the environment has to be created.
     pub(super) fn lacks_to_create(&self, token: &Token, name: &str) -> Option<String> {
+        if self.environments.contains_key(name) {
+            return None;
+        }
         let has_project = name.split_once('/').is_some_and(|(project, _)| self.projects.contains(project));
         let right = if has_project { Right::Admin } else { Right::ClusterAdmin };
-        token.lacks(right, &format!("creating {name}")).filter(|_| !self.environments.contains_key(name))
+        token.lacks(right, &format!("creating {name}"))
     }
 
     /// The newest release of an environment; version 0 if it has none.
@@ -216,8 +219,7 @@ impl ClusterState {
 
     /// Like [`Self::running`], if the rollout has this document, or had it before a switch.
     pub(super) fn rolling_out(&self, name: &str, digest: &String) -> Option<String> {
-        self.running(name)
-            .filter(|_| self.last_rollout(name).is_some_and(|last| last.digests.contains(digest)))
+        if self.last_rollout(name)?.digests.contains(digest) { self.running(name) } else { None }
     }
 
     /// Says why `publish --now` ended the rollout of this document. The cluster allows the document again, but a

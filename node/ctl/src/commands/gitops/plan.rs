@@ -264,7 +264,8 @@ impl Plan {
         let has_format = head.format == file.format.number();
         let is_newest = head.digest == digest && has_format;
         let agreed = |document| Subject::Document { version: head.version, document };
-        if let Some(rollout) = state.rolling_out(&name, &digest).filter(|_| has_format)
+        if has_format
+            && let Some(rollout) = state.rolling_out(&name, &digest)
             && let Some(version) = state.running_version(&name)
         {
             let (project, environment) = file.environment.parts();
@@ -349,7 +350,9 @@ impl Plan {
 
     fn agree(&mut self, state: &ClusterState, name: &str, on: Subject) {
         self.add_matched(name, Part::File(on.clone()));
-        if let Some((project, environment)) = name.split_once('/').filter(|_| state.needs_agreement(name)) {
+        if state.needs_agreement(name)
+            && let Some((project, environment)) = name.split_once('/')
+        {
             self.agreements.push(Agreement {
                 project: project.to_owned(),
                 environment: environment.to_owned(),

@@ -159,7 +159,7 @@ impl Undoes {
 
     /// Why the document was taken away, unless a pin says that.
     pub(super) fn unpinned_revert(&self) -> Option<&String> {
-        self.reverted.as_ref().filter(|_| !self.pins.iter().any(|pin| pin.taken_back))
+        if self.pins.iter().any(|pin| pin.taken_back) { None } else { self.reverted.as_ref() }
     }
 
     /// `history` begins with the newest release. Without a source, the cluster may have older changes that no pin
@@ -218,7 +218,7 @@ pub(super) async fn plan(
     let name = at.to_string();
     let (project, environment) = at.parts();
     let head = state.head(&name);
-    let policy = policy.filter(|_| head.version > 0);
+    let policy = if head.version > 0 { policy } else { None };
     let dry_run = dry_run(client, state, &candidate, policy.as_ref(), overrides).await;
     let dry_run = dry_run.map_err(|error| {
         about(error)
@@ -270,8 +270,8 @@ pub(super) async fn plan(
         format_now: (head.version > 0 && head.format != format.number())
             .then(|| format_name(head.format).to_owned()),
         needs: dry_run.needs(policy.is_some()),
-        stages: policy.as_ref().filter(|_| !is_abort_alone).map(policies::describe),
-        waits_for: state.running(&name).filter(|_| aborts.is_none()),
+        stages: if is_abort_alone { None } else { policy.as_ref().map(policies::describe) },
+        waits_for: if aborts.is_none() { state.running(&name) } else { None },
         aborts,
         undoes,
         digest: digest(&candidate.document),

@@ -193,7 +193,9 @@ async fn resume(
     if applier.state.running(&name).is_some() {
         return Ok(Outcome::Waits);
     }
-    if let Some(planned) = work.release.as_ref().filter(|_| !applier.run.is_saved) {
+    if !applier.run.is_saved
+        && let Some(planned) = &work.release
+    {
         if let Some(version) = later_apply(applier, &work.at, planned.expect_version).await? {
             let message = format!("{name} got version {version} while this apply waited");
             let error = CommandError::new(Kind::VersionConflict, message)

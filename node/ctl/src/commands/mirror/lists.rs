@@ -190,7 +190,7 @@ async fn send(
         change.removed = own.without(&file.ids).to_bytes();
     }
     let answer = target.write(What::List(change), None, false).await?;
-    file.agreed = checksum.filter(|_| own_checksum == checksum);
+    file.agreed = if own_checksum == checksum { checksum } else { None };
     Ok(answer.effect() == Effect::ListChanged)
 }
 

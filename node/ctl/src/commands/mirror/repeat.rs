@@ -115,7 +115,9 @@ async fn repeat(mut mirror: Mirror, output: Output) -> u8 {
             }
         };
         let text = error.as_ref().map(|error| error.message.clone()).unwrap_or_default();
-        if let Some(error) = error.as_ref().filter(|_| told.as_ref() != Some(&text)) {
+        if let Some(error) = &error
+            && told.as_ref() != Some(&text)
+        {
             output.error(error);
         }
         if mirror.once || is_final {

@@ -124,7 +124,8 @@ impl Memory {
     ) -> Result<Look, CommandError> {
         let digest: [u8; 32] =
             download.as_ref().map(|new| Sha256::digest(&new.content).into()).unwrap_or_default();
-        let news = download.filter(|_| self.sent.as_ref().is_none_or(|sent| sent.digest != digest));
+        let was_sent = self.sent.as_ref().is_some_and(|sent| sent.digest == digest);
+        let news = if was_sent { None } else { download };
         let mut hold = self.sent.as_ref().and_then(|sent| sent.hold.clone());
         let has_lists = source.vendor.fetch_lists.is_some();
         // The document goes before the lists, so that a long download delays none of its switches.
@@ -141,16 +142,17 @@ impl Memory {
             self.lists.begin_if_due(target, source, newest, news.is_some() && waits(&hold));
             let copied =
                 self.lists.finish(awaits_lists, outcome).await?.filter(|copied| copied.document == newest);
-            match (news.as_ref().filter(|_| waits(&hold)), copied) {
-                (Some(new), Some(copied)) => {
-                    hold = target.offer(&new.content, !copied.is_complete, outcome).await?
+            if let Some(new) = &news
+                && waits(&hold)
+            {
+                match copied {
+                    Some(copied) => hold = target.offer(&new.content, !copied.is_complete, outcome).await?,
+                    // The next sync asks for the document again, and may find its lists.
+                    None => is_judged = false,
                 }
-                // The next sync asks for the document again, and may find its lists.
-                (Some(_), None) => is_judged = false,
-                (None, _) => {}
             }
         }
-        if let Some(new) = news.filter(|_| is_judged) {
+        if is_judged && let Some(new) = news {
             self.sent = Some(Sent {
                 stamp,
                 validator: new.validator,

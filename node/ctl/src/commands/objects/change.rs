@@ -272,11 +272,12 @@ impl Report {
         lines.extend(
             change.changed.iter().filter(|it| explains_all || it.elsewhere.is_some()).flat_map(words),
         );
-        let at = format!("{}/{}", change.project, change.environment);
-        let stops = change.stops.iter().filter(|_| !change.validate_only && change.queued.is_none());
-        lines.extend(stops.map(|Stop { id, gives }| {
-            format!("{id} gives {gives} until `meridian flag resume {at} {}`", shell_word(id))
-        }));
+        if !change.validate_only && change.queued.is_none() {
+            let at = format!("{}/{}", change.project, change.environment);
+            lines.extend(change.stops.iter().map(|Stop { id, gives }| {
+                format!("{id} gives {gives} until `meridian flag resume {at} {}`", shell_word(id))
+            }));
+        }
         Self { lines, change, arrival }
     }
 }
@@ -288,12 +289,10 @@ impl View for Report {
             findings::is_urgent(warning) || change.is_stop && warning.rule == rule::OBJECTS_OPENS
         };
         findings::write(change.warnings.iter().filter(is_first), to)?;
-        let diff = change.diff.lines().filter(|_| change.validate_only);
-        self.lines
-            .iter()
-            .map(String::as_str)
-            .chain(diff)
-            .try_for_each(|line| writeln!(to, "{}", clean(line)))?;
+        self.lines.iter().try_for_each(|line| writeln!(to, "{}", clean(line)))?;
+        if change.validate_only {
+            change.diff.lines().try_for_each(|line| writeln!(to, "{}", clean(line)))?;
+        }
         self.arrival.iter().try_for_each(|arrival| arrival.text(now_ms, to))?;
         findings::write(change.warnings.iter().filter(|it| !is_first(it)), to)
     }

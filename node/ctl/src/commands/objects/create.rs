@@ -103,7 +103,10 @@ fn condition(text: &str) -> Result<Value, &'static str> {
 
 /// Finds a value that has the syntax of another language. It is not refused, because any text is a valid value.
 fn likely_mistake(condition: &Value) -> Option<String> {
-    let values = condition["values"].as_array().filter(|_| condition["operator"] != "matches")?;
+    if condition["operator"] == "matches" {
+        return None;
+    }
+    let values = condition["values"].as_array()?;
     values.iter().filter_map(Value::as_str).find_map(|value| {
         let joins = ["&", "|", " and ", " AND ", " or ", " OR "].iter().any(|word| value.contains(word));
         if joins && value.contains('=') {

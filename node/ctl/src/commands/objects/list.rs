@@ -81,7 +81,9 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
         super::note_rollout(first.rollout, output);
     }
     let mut all = Objects::from(first);
-    while let Some(last) = all.objects.last().filter(|_| all.more) {
+    while all.more
+        && let Some(last) = all.objects.last()
+    {
         let base = request.base.get_or_insert_default();
         // All pages come from one version.
         base.version = all.version;

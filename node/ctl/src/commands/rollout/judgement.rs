@@ -144,8 +144,11 @@ impl Watch {
 
         let clients = count.sentence_with_share(&format!("version {}", self.version));
         let clients = clean(clients.as_deref().unwrap_or("no client is connected")).into_owned();
-        let drain =
-            drain_hint(&additions.unreachable_regions, self.goal).filter(|_| !progress.in_all_regions);
+        let drain = if progress.in_all_regions {
+            None
+        } else {
+            drain_hint(&additions.unreachable_regions, self.goal)
+        };
         let position = match &rollout {
             Some(rollout) if rollout.state == state => position_with_hold(rollout),
             _ => format!("{}: {}", state_name(state), progress.reason),
@@ -174,7 +177,7 @@ impl Watch {
             result,
             is_final,
             is_rejected,
-            obstacle: drain.or(misses_clients.then_some(clients)).filter(|_| !is_served),
+            obstacle: if is_served { None } else { drain.or(misses_clients.then_some(clients)) },
             total_bake_time,
             reached: is_served && !is_rejected,
             state: state_name(state),

@@ -80,7 +80,9 @@ pub(super) async fn run(client: &Client, command: PolicyCommand, output: Output)
         }
         PolicyCommand::Show { name } => {
             let policies = policies(client, name.as_ref()).await?;
-            if let Some(name) = name.filter(|_| policies.is_empty()) {
+            if let Some(name) = name
+                && policies.is_empty()
+            {
                 let message = match name.as_str() {
                     "now" => {
                         "policy now has no settings: it is built in, and publishes to all regions immediately"

@@ -174,15 +174,17 @@ impl View for Rollout {
             ]);
         }
         table.write(to)?;
-        for name in self.required_checks.iter().filter(|_| is_running(self.state)) {
-            let command =
-                format!("meridian rollout check {}/{} {name} --run CMD", self.project, self.environment);
-            let state = if self.missing_checks.contains(name) {
-                format!("not passed yet; `{command}` runs it")
-            } else {
-                "passed".to_owned()
-            };
-            writeln!(to, "{}", clean(&format!("check {name} in stage {}: {state}", self.stage)))?;
+        if is_running(self.state) {
+            for name in &self.required_checks {
+                let command =
+                    format!("meridian rollout check {}/{} {name} --run CMD", self.project, self.environment);
+                let state = if self.missing_checks.contains(name) {
+                    format!("not passed yet; `{command}` runs it")
+                } else {
+                    "passed".to_owned()
+                };
+                writeln!(to, "{}", clean(&format!("check {name} in stage {}: {state}", self.stage)))?;
+            }
         }
         if self.dry_run.is_empty() { Ok(()) } else { writeln!(to, "{}", clean(&self.dry_run)) }
     }

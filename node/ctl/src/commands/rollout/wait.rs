@@ -181,7 +181,7 @@ impl Wait {
                     if judged.is_final || began.elapsed() >= limit {
                         return Ok(judged);
                     }
-                    if let Some(obstacle) = judged.obstacle.filter(|_| !has_noted_obstacle) {
+                    if !has_noted_obstacle && let Some(obstacle) = judged.obstacle {
                         output.note(&format!("still waiting: {obstacle}"));
                         has_noted_obstacle = true;
                     }

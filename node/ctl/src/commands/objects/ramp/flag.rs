@@ -147,10 +147,10 @@ impl Flag {
         last_step: f64,
     ) -> Result<(), CommandError> {
         let share = self.share(at)?;
-        let Some(condition) = share.condition().filter(|_| share.percent() == 100.0 && last_step == 100.0)
-        else {
+        if share.percent() != 100.0 || last_step != 100.0 {
             return Ok(());
-        };
+        }
+        let Some(condition) = share.condition() else { return Ok(()) };
         let is_repeat = self.changed_in > 1
             && match self.in_version(client, at, self.changed_in - 1).await {
                 Ok(before) => before.share(at).is_ok_and(|share| share.percent() < 100.0),

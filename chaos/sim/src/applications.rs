@@ -187,7 +187,7 @@ impl Application {
     }
 
     async fn read(mut self, environment: u32, demand: Demand) {
-        let reader = self.client.reader(PROJECT, &self::environment(environment)).demand(demand.into());
+        let reader = self.client.reader(PROJECT, &self::environment(environment)).consistency(demand.into());
         let history = self.workload.history.clone();
         loop {
             self.pause(400).await;

@@ -42,7 +42,7 @@ pub(super) async fn prepare(
             let first = if demand == Demand::Linearizable { FIRST_LINEARIZABLE } else { FIRST_CLIENT_ID };
             let number = group.client(first + u32::try_from(sessions.len()).expect("readers are few"));
             let reader = client.reader(PROJECT, &environment_name(environment));
-            let reader = if demand == Demand::Any { reader } else { reader.demand(demand.into()) };
+            let reader = if demand == Demand::Any { reader } else { reader.consistency(demand.into()) };
             let deadline = Instant::now() + SPREAD_TIMEOUT;
             while let Err(error) = reader.read().await {
                 if Instant::now() > deadline {

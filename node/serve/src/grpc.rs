@@ -5,7 +5,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::Witness;
+use meridian_client::FreshnessProver;
 use meridian_proto::admin::admin_service_server::{self};
 use meridian_proto::admin_v2::admin_service_server as admin_v2_server;
 use meridian_proto::admin_v2::sign_in_service_server::{self};
@@ -74,9 +74,9 @@ pub enum Backend {
     /// A cluster member, which accepts changes or names the leader.
     Member(Handle),
     /// An edge, which knows only its upstream.
-    Edge(EdgeReplica, Witness),
+    Edge(EdgeReplica, FreshnessProver),
     /// An agent, which also knows only its own key.
-    Agent(EdgeReplica, Witness),
+    Agent(EdgeReplica, FreshnessProver),
 }
 
 impl Backend {

@@ -97,7 +97,7 @@ pub(super) async fn run_with(
         Follower::Edge => client.upstream(),
         Follower::Agent { .. } => client.agent_upstream(),
     };
-    let followed = upstream.witness();
+    let followed = upstream.prover();
     let (replica, sync) = edge_upstream::open(&config, follower, upstream, edge_metrics).await?;
     let state = match follower {
         Follower::Edge => grpc::Backend::Edge(replica.clone(), followed),

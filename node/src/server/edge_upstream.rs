@@ -4,7 +4,7 @@ use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_client::{Error, News, Upstream, Witness};
+use meridian_client::{Error, FreshnessProver, Upstream, UpstreamEvent};
 use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
@@ -84,7 +84,7 @@ pub(crate) async fn open(
     upstream: Upstream,
     metrics: Metrics,
 ) -> Result<(EdgeReplica, UpstreamSync), StartError> {
-    let ask = ask(upstream.witness());
+    let ask = ask(upstream.prover());
     let Config { data_dir, cluster_id, region, .. } = config;
     let (replica, receiver) = match follower {
         Follower::Edge => edge::open(data_dir, cluster_id, region, ask).await?,
@@ -109,12 +109,12 @@ pub(crate) async fn open(
     Ok((replica, sync))
 }
 
-fn ask(witness: Witness) -> ProofSource {
+fn ask(prover: FreshnessProver) -> ProofSource {
     Box::new(move |question| {
-        let witness = witness.clone();
+        let prover = prover.clone();
         Box::pin(async move {
             let state_version = question.oldest_edge.unwrap_or(formats::STATE);
-            let answer = witness.prove_as(state_version, question.confirm, question.timeout).await;
+            let answer = prover.prove_as(state_version, question.confirm, question.timeout).await;
             let answer = answer.map_err(|error| BarrierError::Upstream(error.to_string()))?;
             Ok(Proof {
                 revision: answer.revision,
@@ -143,7 +143,7 @@ impl UpstreamSync {
             () = self.new_token.notified() => return self.leave("the credential has changed"),
         };
         match news {
-            Ok(News::Connected { endpoint }) => {
+            Ok(UpstreamEvent::Connected { endpoint }) => {
                 tracing::info!(%endpoint, "following");
                 self.replica.waits_for(format!("{endpoint} has begun to send one"));
                 self.metrics.connects.inc();
@@ -151,7 +151,7 @@ impl UpstreamSync {
                 self.logged_behind = false;
                 self.logged_refusal = false;
             }
-            Ok(News::Message(message)) => {
+            Ok(UpstreamEvent::Message(message)) => {
                 self.metrics.received.inc_by(message.encoded_len() as u64);
                 match self.receiver.take(*message).await {
                     Ok(Taken::Part) => {}
@@ -172,7 +172,9 @@ impl UpstreamSync {
                     }
                 }
             }
-            Ok(News::Disconnected { endpoint, why, .. }) => self.note_lost(&format!("{endpoint}: {why}")),
+            Ok(UpstreamEvent::Disconnected { endpoint, why, .. }) => {
+                self.note_lost(&format!("{endpoint}: {why}"))
+            }
             Err(refused @ Error::PermissionDenied { .. }) => self.note_refused(&refused.to_string()),
             Err(error) => self.note_lost(&error.to_string()),
         }
@@ -218,7 +220,9 @@ impl UpstreamSync {
 
     fn leave(&mut self, why: &str) {
         match self.upstream.leave(why) {
-            Some(News::Disconnected { endpoint, why, .. }) => self.note_lost(&format!("{endpoint}: {why}")),
+            Some(UpstreamEvent::Disconnected { endpoint, why, .. }) => {
+                self.note_lost(&format!("{endpoint}: {why}"))
+            }
             _ => self.note_lost(why),
         }
     }

@@ -160,11 +160,11 @@ fn id_list_commands_apply_all_or_nothing() {
     assert_eq!(run("check", &["a", "d"]).ok(), "ID  LISTED\na   yes\nd   no\n");
 
     assert!(with("set", "b\nc\nd", &[]).ok().contains("1 added, 1 removed, 3 in"));
-    let replaced = with("set", "d\nz", &["--accept", "removal", "--output", "json"]).json();
+    let replaced = with("set", "d\nz", &["--accept", "removed", "--output", "json"]).json();
     assert_eq!(["added", "removed", "ids"].map(|field| replaced[field].clone()), [1, 2, 2]);
     let show = || cluster.meridian(&["list", "show", &at, "--output", "json"]).json();
     assert_eq!(show()["lists"][0]["ids"], 2);
-    run("delete", &["--accept", "removal"]).ok();
+    run("delete", &["--accept", "removed"]).ok();
     assert_eq!(show(), json!({ "lists": [] }));
 
     let audit = || cluster.meridian(&["audit", "tail", "--project", "lists", "--output", "json"]).ok();

@@ -85,7 +85,7 @@ fn browsers_and_phones_get_values_and_no_rules() {
     assert_eq!(ann["layer_configs"]["cart"]["allocated_experiment_name"], "price");
     assert!(!["segment:staff", "shop.example"].iter().any(|secret| ann.to_string().contains(secret)));
     let removed = file("ann\n");
-    run(&cluster, &format!("list remove shop/web testers {} --accept removal", removed.path().display()));
+    run(&cluster, &format!("list remove shop/web testers {} --accept removed", removed.path().display()));
     assert_eq!(gate(&ask(node, &key, json!({"userID": "ann"})), "testers"), false);
 
     // The body of a browser is reversed base64 of Latin-1.

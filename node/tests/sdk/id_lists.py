@@ -33,7 +33,7 @@ STEPS = [
 
 
 def change(matrix, environment, command, ids):
-    words = ["--accept", "removal"] if command in ("set", "delete") else []
+    words = ["--accept", "removed"] if command in ("set", "delete") else []
     if ids is not None:
         file = matrix.directory / "ids.txt"
         file.write_text("\n".join(ids), encoding="utf-8")

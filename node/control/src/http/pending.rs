@@ -78,12 +78,13 @@ async fn arrival(call: Call) -> Result<Response, Status> {
     let described = session.call(AdminV2::describe_rollouts, asked).await?;
     let progress = described.base.and_then(|listed| listed.progress);
     let progress = progress.ok_or_else(|| Status::invalid_argument("the parameter version is missing"))?;
-    let mut count = views::ClientCount::new(&progress, described.progress.as_ref());
+    let additions = described.progress.unwrap_or_default();
+    let mut count = views::ClientCount::new(&progress, &additions);
     let unconfirmed = std::mem::take(&mut count.unconfirmed).sentence("the kill switch");
     let json = json!({
         "unconfirmed": unconfirmed,
         "clients": count.sentence("the kill switch"),
-        "is_counting": described.progress.is_some_and(|it| it.awaited_clients > 0),
+        "is_counting": additions.awaited_clients > 0,
     });
     gateway::respond(move || json).await
 }

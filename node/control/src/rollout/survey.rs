@@ -2,7 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_api::released_texts::hold_fact;
 use meridian_model::rollout::{Rollout, RolloutState, duration_text};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, Version};
@@ -333,7 +332,6 @@ impl Survey {
         }
         if stage == rollout.stage() {
             described.result = match self.hold_of(at, rollout) {
-                Some(hold) if hold.fact.is_empty() => format!("held: {}", hold_fact(&hold.reason)),
                 Some(hold) => format!("held: {}", hold.fact),
                 None => self.result(at, rollout, &answers),
             };

@@ -235,10 +235,10 @@ impl ListItem for Endpoint {
 
     fn check_count(count: usize) -> Result<(), String> {
         match count {
-            1..=Options::ENDPOINTS => Ok(()),
+            1..=Options::MAX_ENDPOINTS => Ok(()),
             _ => Err(format!(
                 "has {count} endpoints: name 1 to {} nodes or edges to follow, such as us-east=https://10.0.0.1:7400",
-                Options::ENDPOINTS
+                Options::MAX_ENDPOINTS
             )),
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::Router;
 use axum::extract::Request;
-use meridian_client::Witness;
+use meridian_client::FreshnessProver;
 use meridian_proto::reason;
 use tonic::Code;
 use tonic::body::Body;
@@ -17,7 +17,12 @@ use crate::auth::bearer;
 use crate::reads::access::Access;
 
 /// Refuses each call of these services.
-pub(super) fn add(routes: Routes, services: &[&str], upstream: Witness, access: Arc<Access>) -> Routes {
+pub(super) fn add(
+    routes: Routes,
+    services: &[&str],
+    upstream: FreshnessProver,
+    access: Arc<Access>,
+) -> Routes {
     let stub = service_fn(move |request: Request| {
         let is_operator = bearer(request.headers()).and_then(|token| access.auth.identify(token)).is_some();
         let endpoint = upstream.endpoint().filter(|_| is_operator || !access.auth.hides_names());

@@ -57,13 +57,13 @@ impl World {
         let is_complete = progress.in_all_regions
             && progress.updated_clients >= progress.clients
             && !additions.has_silent_node;
-        (ClientCount::new(&progress, Some(&additions)), is_complete)
+        (ClientCount::new(&progress, &additions), is_complete)
     }
 
     /// Returns whether a wait for all clients would end.
     pub(super) fn judge(&mut self) -> Result<bool, Breach> {
         let (count, is_complete) = self.count();
-        let says_all_have = count.is_certain() && count.reported_clients == Some(count.clients);
+        let says_all_have = count.is_certain() && count.reported_clients == count.clients;
         let is_overlooked = |client: &&Client| match client.kind {
             _ if client.fault == Some(Fault::OtherFounding) => true,
             _ if client.has_ended || client.holds == self.version => false,

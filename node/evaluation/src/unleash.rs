@@ -157,7 +157,7 @@ impl Engine {
 
 impl<'a> Toggle<'a> {
     fn new(name: &'a str, feature: &Feature, outcome: &Outcome<'a>) -> Self {
-        let variant = outcome.variant.filter(|_| outcome.passes);
+        let variant = if outcome.passes { outcome.variant } else { None };
         let variant = ToggleVariant {
             name: variant.map_or("disabled", |variant| &variant.name),
             payload: variant.and_then(|variant| variant.payload.as_ref()),

@@ -59,6 +59,8 @@ fn dormant_change(old: &Index, new: &Index, id: &str) -> Option<String> {
 
 /// A segment of Unleash keeps its type, because its name is a number.
 fn name(id: &str) -> String {
-    let name = id.split_once('/').filter(|_| !is_numbered(id));
-    Shown(name.map_or(id, |(_, name)| name)).to_string()
+    match id.split_once('/') {
+        Some((_, name)) if !is_numbered(id) => Shown(name).to_string(),
+        _ => Shown(id).to_string(),
+    }
 }

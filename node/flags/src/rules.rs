@@ -184,11 +184,11 @@ fn write_rules(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused>
     let writing = Writing::new(&own, &old, &new, seed);
     check::flag(index, grammar, &writing)?;
     let written = (grammar.write)(&writing);
-    Ok(match Type::split(&flag.id).filter(|_| own != text) {
-        Some((of_type, _)) => {
+    Ok(match Type::split(&flag.id) {
+        Some((of_type, _)) if own != text => {
             stops::as_in(of_type, Node::of(&text), Node::of(&written), Layout::default()).into()
         }
-        None => written.into(),
+        _ => written.into(),
     })
 }
 
@@ -239,8 +239,10 @@ fn parse(index: &Index, id: &str, text: &str, shared_bytes: usize) -> Option<Fla
     flag.targets = index.targets(id).map(str::to_owned).collect();
     flag.safe_value = source.member(SAFE_VALUE).map(|stored| grammar::compact(stored.text()));
     grammar::number_rules(&mut flag.rules);
-    let stopping = stopping(of_type).filter(|_| own != text);
-    if let Some(value) = stopping.and_then(|stopping| (stopping.gives)(Node::of(text))) {
+    if own != text
+        && let Some(stopping) = stopping(of_type)
+        && let Some(value) = (stopping.gives)(Node::of(text))
+    {
         flag.state = State::Stopped;
         flag.rules.iter_mut().for_each(|rule| rule.applies_while_off = false);
         flag.facts.while_inactive = Some(stop::ADDED_VARIANT.to_owned());

@@ -142,7 +142,9 @@ impl Stop {
         if (stopping.force)(&mut forcing, &self.value).is_none() {
             return old.map(str::to_owned);
         }
-        if let Some(member) = activity_member(of_type, forcing.object()).filter(|_| self.ends_groups) {
+        if self.ends_groups
+            && let Some(member) = activity_member(of_type, forcing.object())
+        {
             forcing.replace(member, "false");
         }
         let inherits =
@@ -218,10 +220,12 @@ pub fn differs_only_in_switch(one: &Index, other: &Index, id: &str) -> bool {
 /// The `new` text of an object with the switch and the stop of the `old` one.
 pub(crate) fn as_in(of_type: Type, old: Node<'_>, new: Node<'_>, layout: Layout<'_>) -> String {
     let Some(is_on) = switch::get(of_type, old) else { return new.text().to_owned() };
-    let value = stopping(of_type).filter(|_| has_marks(of_type, old)).and_then(|stopping| {
+    let value = match stopping(of_type) {
         // flagd keeps the stop of a flag that is disabled too.
-        (stopping.gives)(old).or_else(|| (stopping.gives)(Node::of(&switch::set(of_type, old, true, layout))))
-    });
+        Some(stopping) if has_marks(of_type, old) => (stopping.gives)(old)
+            .or_else(|| (stopping.gives)(Node::of(&switch::set(of_type, old, true, layout)))),
+        _ => None,
+    };
     let text = match value {
         Some(value) => force(of_type, new, Some(value), layout).or_else(|| force(of_type, new, None, layout)),
         None => Some(lift(of_type, new, layout)),
@@ -279,9 +283,11 @@ pub(crate) fn without_marks_of(of_type: Type, served: Node<'_>, sent: Node<'_>) 
 
 /// The text of an object as its author wrote it, if a stop has replaced members of it. The switch stays.
 pub fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
-    match Type::split(id).filter(|_| has_record(Node::of(text))) {
-        Some((of_type, _)) => lift(of_type, Node::of(text), Layout::INDENTED).into(),
-        None => text.into(),
+    match Type::split(id) {
+        Some((of_type, _)) if has_record(Node::of(text)) => {
+            lift(of_type, Node::of(text), Layout::INDENTED).into()
+        }
+        _ => text.into(),
     }
 }
 

@@ -204,7 +204,7 @@ impl Project {
         for (spec, rules) in specs.iter().zip(published_rules) {
             let mut rules = linker.rules(rules);
             rules.retain(|rule| spec.facts.enabled || !spec.is_forced() && linker.asks_holdout(rule, &specs));
-            let overrides = published_overrides.get(&*spec.name.plain).filter(|_| !spec.is_forced());
+            let overrides = if spec.is_forced() { None } else { published_overrides.get(&*spec.name.plain) };
             let overrides = overrides.into_iter().flatten();
             let overrides = overrides.flat_map(|it| it.link(spec.of_type, &linker.names, &override_rule_ids));
             compiled.push((rules, overrides.collect()));

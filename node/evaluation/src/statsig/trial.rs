@@ -113,7 +113,7 @@ impl Subject {
             _ => serde_json::from_str(evaluated.value.get()).unwrap_or_default(),
         });
         let has_group = spec.of_type != Type::Gate && evaluated.is_passed;
-        answer.variant = evaluated.group_name.filter(|_| has_group).map(str::to_owned);
+        answer.variant = if has_group { evaluated.group_name.map(str::to_owned) } else { None };
         answer
     }
 }

@@ -311,7 +311,10 @@ impl<'a> Walk<'a> {
                 },
             };
         }
-        unknown.filter(|_| all_hold).map_or(Ok(all_hold), Err)
+        match unknown {
+            Some(failure) if all_hold => Err(failure),
+            _ => Ok(all_hold),
+        }
     }
 
     fn gate(&mut self, id: SpecId, exposures: &mut Vec<Exposure<'a>>, meter: &mut Meter) -> Walked<'a, bool> {

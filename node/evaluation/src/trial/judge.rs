@@ -202,7 +202,8 @@ impl RuleOutcome {
 
     /// Names the attribute whose absence keeps the user out of the share.
     pub(crate) fn without_id(self, id: Option<&str>) -> Self {
-        Self { missing_id: id.filter(|_| self.result == Applies::OutsideShare).map(short), ..self }
+        let missing_id = if self.result == Applies::OutsideShare { id.map(short) } else { None };
+        Self { missing_id, ..self }
     }
 
     pub(crate) fn empty_share(self) -> Self {

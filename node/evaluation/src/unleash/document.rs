@@ -175,8 +175,10 @@ fn feature(source: &str, has_strategies: fn(bool) -> bool) -> Compiled<Feature> 
     };
     let mut needs = Needs { name: published.name, is_enabled: published.enabled, ..Needs::default() };
     needs.parents = published.dependencies.iter().flatten().map(|it| it.feature.clone()).collect();
-    let listed = published.strategies.filter(|_| has_strategies(published.enabled));
-    let compiled = listed.map_or(Ok(Vec::new()), |listed| strategies(listed.get(), &mut needs));
+    let compiled = match published.strategies {
+        Some(listed) if has_strategies(published.enabled) => strategies(listed.get(), &mut needs),
+        _ => Ok(Vec::new()),
+    };
     let value = Feature {
         is_enabled: published.enabled,
         impression_data: published.impression_data == Some(true),

@@ -79,7 +79,9 @@ impl Family {
         let subject = Feature::new(subject, &mut probes);
         let mut parents = BTreeMap::new();
         for name in items(&subject.published["dependencies"]).iter().map(|it| text(&it["feature"])) {
-            if let Some(parent) = find(Type::Feature, name).filter(|_| !parents.contains_key(name)) {
+            if !parents.contains_key(name)
+                && let Some(parent) = find(Type::Feature, name)
+            {
                 parents.insert(name.to_owned(), Feature::new(read(parent)?, &mut probes));
             }
         }
@@ -88,8 +90,8 @@ impl Family {
         let mut segments = BTreeMap::new();
         let mut published_segments = Vec::new();
         for id in strategies.flat_map(|strategy| items(&strategy["segments"])).filter_map(Value::as_i64) {
-            if let Some(segment) =
-                find(Type::Segment, &id.to_string()).filter(|_| !segments.contains_key(&id))
+            if !segments.contains_key(&id)
+                && let Some(segment) = find(Type::Segment, &id.to_string())
             {
                 let segment = read(segment)?;
                 let name = segment["name"].as_str().map_or_else(|| id.to_string(), short);
@@ -302,7 +304,7 @@ impl Walk<'_> {
         let of_strategy = items(&strategy["variants"]);
         let variants = if of_strategy.is_empty() { items(&feature["variants"]) } else { of_strategy };
         let has_overrides = variants.iter().any(|variant| !items(&variant["overrides"]).is_empty());
-        let Some(first) = variants.first().filter(|_| variants.len() > 1) else { return Ok(()) };
+        let [first, _, ..] = variants else { return Ok(()) };
         let own = text(&first["stickiness"]);
         if of_strategy.is_empty() {
             return hashable(own, text(&feature["name"]), self.id(own)).map(drop);
@@ -367,5 +369,8 @@ fn hashable(stickiness: &str, group: &str, id: Option<String>) -> Result<String,
 /// A condition that fails decides, even if others are unclear.
 fn all(facts: Vec<Result<Fact, Unknown>>) -> Result<Fact, Unknown> {
     let known = Fact::all(&Vec::from_iter(facts.iter().flatten().cloned()));
-    facts.into_iter().find_map(Result::err).filter(|_| known.holds).map_or(Ok(known), Err)
+    match facts.into_iter().find_map(Result::err) {
+        Some(unknown) if known.holds => Err(unknown),
+        _ => Ok(known),
+    }
 }

@@ -86,10 +86,13 @@ pub fn effect(old: &Index, new: &Index, id: &str) -> String {
         (None, _) => return "added".to_owned(),
         (_, None) => return "deleted".to_owned(),
     };
-    let value = SafeValue::of(new, id).filter(|_| after.is_stopped);
+    let value = if after.is_stopped { SafeValue::of(new, id) } else { None };
     let is_switched = (after.enabled, after.is_stopped) != (before.enabled, before.is_stopped)
         || value.is_some() && value != SafeValue::of(old, id);
-    match (after.enabled.filter(|_| is_switched), value) {
+    if !is_switched {
+        return "changed".to_owned();
+    }
+    match (after.enabled, value) {
         (None, _) => "changed".to_owned(),
         (Some(_), Some(SafeValue { variant: Some(name), json })) => {
             format!("all users get {} (variant {})", Shown(&json), Shown(&name))

@@ -65,7 +65,7 @@ impl Rewording {
         // Not random, so that a trial, a dry run, the write and its retry all put the same users into a new rule.
         let seed = format!("{id} {}", index.get(id).map(|old| old.digest.to_hex()).unwrap_or_default());
         let is_new_segment = index.get(id).is_none() && flag.kind == Kind::Segment;
-        let index = with_segments.filter(|_| !is_new_segment).unwrap_or(index);
+        let index = if is_new_segment { index } else { with_segments.unwrap_or(index) };
         rules::write(index, &flag, &seed).map_err(|refused| refusal(id, refused))
     }
 

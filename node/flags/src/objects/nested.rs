@@ -201,7 +201,8 @@ fn namesakes<'a>(index: &'a Index, id: &str) -> &'a [Nested] {
 
 fn only<T>(all: impl IntoIterator<Item = T>) -> Option<T> {
     let mut all = all.into_iter();
-    all.next().filter(|_| all.next().is_none())
+    let first = all.next()?;
+    if all.next().is_none() { Some(first) } else { None }
 }
 
 /// Values of any type. A name may have dots, so a path has several readings.

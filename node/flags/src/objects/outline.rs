@@ -122,14 +122,13 @@ fn read<'t>(text: &'t str, level: Level, earlier: Option<Outlined<'_>>) -> Optio
             found.push(Entry { name: same.name.clone(), span, inner: same.inner.clone() });
             return Some(same.span.len());
         }
-        let (value, inner) =
-            match key.and_then(|key| level.below(key)).filter(|_| rest.starts_with(['{', '['])) {
-                Some(below) => {
-                    let before = earlier.and_then(|it| it.inner(it.near(position, key).next()?));
-                    read(rest, below, before).map(|(value, inner)| (value, Some(inner)))?
-                }
-                None => (Node::leading(rest)?, None),
-            };
+        let (value, inner) = match key.and_then(|key| level.below(key)) {
+            Some(below) if rest.starts_with(['{', '[']) => {
+                let before = earlier.and_then(|it| it.inner(it.near(position, key).next()?));
+                read(rest, below, before).map(|(value, inner)| (value, Some(inner)))?
+            }
+            _ => (Node::leading(rest)?, None),
+        };
         let name = match (key, level) {
             (None, Level::Map(Some(item_key))) => name_of(value, item_key).unwrap_or_default().into(),
             _ => key.unwrap_or_default().into(),

@@ -136,7 +136,10 @@ impl<'a> Scan<'a> {
 
     /// Takes an unchanged object with its references from the earlier index. Otherwise the caller scans and adds it.
     pub(crate) fn reuse(&mut self, id: &str, node: Node<'a>, item: Option<usize>) -> bool {
-        let Some(earlier) = self.earlier.filter(|_| self.check_bounds().is_ok()) else { return false };
+        let Some(earlier) = self.earlier else { return false };
+        if self.check_bounds().is_err() {
+            return false;
+        }
         let Some((object, trace)) = earlier.traced(id) else { return false };
         let keys = Vec::from_iter(trace.condition_keys.lines().filter_map(|key| Node::of(key).string()));
         let is_same = |key: &Cow<'_, str>| {

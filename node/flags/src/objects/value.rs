@@ -72,9 +72,11 @@ impl ObjectValue {
         let mut fields = Vec::new();
         visit([self.root(), new.root(), None], &mut Vec::new(), &mut |path, [was, is, _]| {
             // A pair, and not the whole order, so that the pin outlasts a further member.
-            fields.push(match first_swap(was, is).filter(|_| path.len() < MAX_FIELD_DEPTH) {
-                Some([key, later]) => Field { path: [path, &[key]].concat(), was: hash_of_place(&later) },
-                None => Field { path: path.to_vec(), was: hash_against(was, is, path.len()) },
+            fields.push(match first_swap(was, is) {
+                Some([key, later]) if path.len() < MAX_FIELD_DEPTH => {
+                    Field { path: [path, &[key]].concat(), was: hash_of_place(&later) }
+                }
+                _ => Field { path: path.to_vec(), was: hash_against(was, is, path.len()) },
             });
         });
         fields
@@ -147,7 +149,10 @@ pub fn changed_values(old: &Index, new: &Index, id: &str) -> [String; 2] {
     let mut count = 0;
     visit([before.root(), after.root(), None], &mut Vec::new(), &mut |path, values| {
         count += 1;
-        for (side, value) in sides.iter_mut().zip(values).filter(|_| count <= MAX_FIELDS) {
+        if count > MAX_FIELDS {
+            return;
+        }
+        for (side, value) in sides.iter_mut().zip(values) {
             let text = value.map(|value| short_value(value.text()));
             side.push(match path {
                 [] => text.unwrap_or_default(),

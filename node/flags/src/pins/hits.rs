@@ -277,8 +277,11 @@ fn only_switches_off(document: &Index, pin: &Pin) -> bool {
     let Some(object) = document.get(&pin.id).filter(|object| object.enabled == Some(false)) else {
         return false;
     };
-    let rules =
-        stopping(object.of_type).and_then(|stopping| stopping.rules_member).filter(|_| object.is_stopped);
+    let rules = if object.is_stopped {
+        stopping(object.of_type).and_then(|stopping| stopping.rules_member)
+    } else {
+        None
+    };
     let members = [object.of_type.switch().map(|switch| switch.member), Some(STOP_RECORD), rules];
     let is_switch = |path: &[String]| match path.first() {
         Some(first) => members.contains(&Some(first.as_str())),
@@ -293,7 +296,12 @@ fn only_switches_off(document: &Index, pin: &Pin) -> bool {
 
 /// A kill switch follows its flag into another format.
 pub(super) fn id_in(document: &Index, pin: &Pin) -> Id {
-    document.counterpart(&pin.id).filter(|_| pin.cause == Cause::Off).unwrap_or_else(|| pin.id.clone())
+    if pin.cause == Cause::Off
+        && let Some(counterpart) = document.counterpart(&pin.id)
+    {
+        return counterpart;
+    }
+    pin.id.clone()
 }
 
 fn has_returned(document: &Index, pin: &Pin) -> bool {

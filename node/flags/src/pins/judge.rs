@@ -86,8 +86,10 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     let (stops, others): (Vec<_>, Vec<_>) = pins.iter().cloned().partition(|(_, pin)| pin.stop.is_some());
     let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
     let Some(sent) = &write.sent else {
-        let binding = writer.binding_stops(&stops).into_iter().filter(|_| !writer.takes_rollout_back());
-        let hits = binding.map(|(number, pin)| PinHit {
+        if writer.takes_rollout_back() {
+            return Ruling::default();
+        }
+        let hits = writer.binding_stops(&stops).into_iter().map(|(number, pin)| PinHit {
             number,
             effect: if writer.overrides(&pin) { Effect::Overridden } else { Effect::Stops },
             pin,
@@ -195,7 +197,10 @@ fn displaces(writer: &Writer, served: &[&Index], sent: &Index, id: &str, stop: &
 
 /// Whether the document has another format, in which a stop of the same name goes on.
 fn is_handed_over(writer: &Writer, stops: &[Numbered], served: &[&Index], sent: &Index, pin: &Pin) -> bool {
-    let Some((_, name)) = pin.id.split_once('/').filter(|_| sent.is_foreign(&pin.id)) else { return false };
+    if !sent.is_foreign(&pin.id) {
+        return false;
+    }
+    let Some((_, name)) = pin.id.split_once('/') else { return false };
     let mut others =
         stops.iter().map(|(_, it)| it).filter(|it| names(name, &it.id) && !sent.is_foreign(&it.id));
     others.any(|it| !writer.overrides(it) && in_force(served, it).is_some())
@@ -228,9 +233,11 @@ fn keep_off_at_source(
         let is_stopped = off.get(id).is_some_and(|object| object.is_stopped);
         (id.clone(), if is_stopped { Change::Stop } else { Change::Switch(false) })
     };
-    let switches = Vec::from_iter(ids.iter().filter(|_| writer.repairs()).map(switch));
-    if let Some(switched) = edited(next, &switches) {
-        *next = Arc::new(switched);
+    if writer.repairs() {
+        let switches: Vec<_> = ids.iter().map(switch).collect();
+        if let Some(switched) = edited(next, &switches) {
+            *next = Arc::new(switched);
+        }
     }
     BTreeSet::from_iter(ids)
 }
@@ -244,7 +251,7 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
         let as_switch = as_switches.iter().find(|hit| hit.number == *number).map(|hit| hit.effect);
         let is_dormant = mode != PinMode::Warn && is_dormant(served, pin);
         let lacks_value = served.is_empty() || is_dormant;
-        let stop = in_force(served, pin).or_else(|| remade(sent, pin).filter(|_| lacks_value));
+        let stop = in_force(served, pin).or_else(|| if lacks_value { remade(sent, pin) } else { None });
         // A target that the rollout has added goes with it, and must not take the stop along.
         let goes_back = writer.takes_rollout_back() && !planted("abort-needs-the-added-target");
         let has_served_targets = served.iter().any(|it| it.targets(&pin.id).eq(sent.targets(&pin.id)));
@@ -461,14 +468,18 @@ fn pin_objects(
                 if let Some(earlier) = stop_of(pins, id) {
                     ruling.new.continue_stop(earlier);
                 }
-                let upgraded = own.filter(|(number, _)| ruling.hits.iter().all(|hit| hit.number != *number));
-                let upgraded = upgraded.map(|(number, pin)| PinHit {
-                    number: *number,
-                    pin: pin.clone(),
-                    effect: Effect::Adopted,
-                });
-                let upgraded = Vec::from_iter(upgraded.filter(|_| ruling.new.left_out.last() != Some(id)));
-                ruling.hits.extend(upgraded);
+                if ruling.new.left_out.last() != Some(id) {
+                    let upgraded =
+                        own.filter(|(number, _)| ruling.hits.iter().all(|hit| hit.number != *number));
+                    let upgraded: Vec<_> = upgraded
+                        .map(|(number, pin)| PinHit {
+                            number: *number,
+                            pin: pin.clone(),
+                            effect: Effect::Adopted,
+                        })
+                        .collect();
+                    ruling.hits.extend(upgraded);
+                }
             }
             (Intent::Stop | Intent::Off, None) if is_pinned(false) || kept.contains(id) => {}
             (Intent::Stop | Intent::Off, None) => ruling.new.add_switch(maker, id, None, steps),

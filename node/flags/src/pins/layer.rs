@@ -139,9 +139,11 @@ impl Layer<'_> {
     /// JSON that was made from the served flag has the marks and the switch of its stop, which would count as the author's.
     fn unmarked(&self, id: &Id, change: &Change) -> Option<Change> {
         let (Change::Put(json) | Change::Merge(json)) = change else { return None };
-        let recorded = stop_of(self.staying, id).filter(|_| self.has_read(id))?.published_at(self.version);
-        let object =
-            self.served.get(id).filter(|_| matches!(recorded, Some(Published::On | Published::Off)))?;
+        let recorded = stop_of(self.staying, id)?.published_at(self.version);
+        if !self.has_read(id) || !matches!(recorded, Some(Published::On | Published::Off)) {
+            return None;
+        }
+        let object = self.served.get(id)?;
         let sent = formats::check(Format::Json, json).is_accepted().then(|| Node::checked(json))?;
         let mut json = stops::without_marks_of(object.of_type, Node::of(self.served.source(object)), sent);
         if matches!(change, Change::Merge(_)) {

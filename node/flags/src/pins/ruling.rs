@@ -50,8 +50,11 @@ impl Ruling {
                 let is_unsure = moved_to.is_some() || old.get(&pin.id).is_none();
                 is_unsure.then(|| OtherItem { pin: pin.clone(), moved_to })
             });
-            let stays = || self.hits.iter().all(|hit| hit.number != *number || hit.effect == Effect::Kept);
-            self.other_items.extend(other.filter(|_| stays()));
+            if let Some(other) = other
+                && self.hits.iter().all(|hit| hit.number != *number || hit.effect == Effect::Kept)
+            {
+                self.other_items.push(other);
+            }
         }
     }
 

@@ -3,6 +3,7 @@
 use serde::{Deserialize, Serialize};
 
 use super::Operator;
+use crate::objects::stop::ADDED_VARIANT;
 
 pub(crate) const ON: &str = "on";
 pub(crate) const OFF: &str = "off";
@@ -219,9 +220,12 @@ impl Reach {
 impl Flag {
     /// The JSON of a variant.
     pub fn value(&self, variant: &str) -> Option<&str> {
-        let of_stop =
-            self.facts.stop_value.as_deref().filter(|_| variant == crate::objects::stop::ADDED_VARIANT);
-        of_stop.or_else(|| self.variants.iter().find(|it| it.name == variant).map(|it| &*it.value))
+        if variant == ADDED_VARIANT
+            && let Some(value) = &self.facts.stop_value
+        {
+            return Some(value);
+        }
+        self.variants.iter().find(|it| it.name == variant).map(|it| &*it.value)
     }
 
     /// Whether it has a custom rule or condition.

@@ -33,7 +33,10 @@ pub struct Copied {
 /// environments count by themselves.
 pub fn counterpart(from: &Index, to: &Index, id: &str) -> Option<Id> {
     let same_id = to.get(id).map(|object| object.id.clone());
-    let Some(grammar) = dialect(to.format()).rules.filter(|_| is_numbered(id)) else { return same_id };
+    if !is_numbered(id) {
+        return same_id;
+    }
+    let Some(grammar) = dialect(to.format()).rules else { return same_id };
     let name = |index| (grammar.segment)(index, id).map(|(_, name)| name);
     let is_unnamed = |index| name(index).as_deref() == Type::split(id).map(|(_, number)| number);
     if name(from) == name(to) || is_unnamed(from) || is_unnamed(to) {
@@ -177,9 +180,11 @@ fn with_booleans(present: Node<'_>, copy: Node<'_>, name: &str, depth: usize) ->
     let inner = copy.members().into_iter().filter(|(key, _)| !is_own(key));
     let inner = inner.map(|(key, copy)| (members.get(&*key).copied(), copy, Some(key)));
     let mut parts = Vec::new();
-    for (present, copy, key) in items.chain(inner).filter(|_| depth < MAX_DEPTH && !arrives_off) {
-        let present = present.unwrap_or(Node::of("null"));
-        parts.push((copy, with_booleans(present, copy, key.as_deref().unwrap_or(name), depth + 1)?));
+    if depth < MAX_DEPTH && !arrives_off {
+        for (present, copy, key) in items.chain(inner) {
+            let present = present.unwrap_or(Node::of("null"));
+            parts.push((copy, with_booleans(present, copy, key.as_deref().unwrap_or(name), depth + 1)?));
+        }
     }
     let text = with_safe_value(present, splice(copy.text(), parts));
     let copy = Node::of(&text);

@@ -16,7 +16,10 @@ pub(crate) fn warnings(old: &Index, new: &Index, written: &[&str], known: &[Find
     let knows_countries = known.iter().any(|finding| finding.rule == rule::RULES_COUNTRY);
     let mut findings = Vec::new();
     for id in written {
-        let Some(after) = stored(new, id).filter(|_| findings.len() < MAX_WARNINGS) else { continue };
+        if findings.len() >= MAX_WARNINGS {
+            break;
+        }
+        let Some(after) = stored(new, id) else { continue };
         let before = stored(old, id);
         let mut warn = |rule, text: &str| {
             let path = Type::split(id).and_then(|(of_type, _)| of_type.map()).unwrap_or_default();
@@ -34,7 +37,7 @@ pub(crate) fn warnings(old: &Index, new: &Index, written: &[&str], known: &[Find
         }
         let stored_countries = countries::named_in(before.iter().flat_map(|flag| &flag.rules));
         let added = &countries::named_in(&after.rules) - &stored_countries;
-        if let Some(problem) = added.into_iter().find_map(countries::problem).filter(|_| !knows_countries) {
+        if !knows_countries && let Some(problem) = added.into_iter().find_map(countries::problem) {
             warn(rule::RULES_COUNTRY, &problem);
         }
         if asks_for_id(&after)

@@ -88,12 +88,11 @@ impl<'a> Words<'a> {
                 break;
             }
         }
-        let (mut text, mut reach) =
-            match (facts.headline.as_deref().filter(|_| is_active && self.is_short), self.is_on(otherwise)) {
-                (Some(headline), _) => (headline.to_owned(), None),
-                (None, Some(is_on)) => self.who_is_on(&rules, is_on),
-                (None, None) => (self.who_gets_what(&rules, otherwise), None),
-            };
+        let (mut text, mut reach) = match (facts.headline.as_deref(), self.is_on(otherwise)) {
+            (Some(headline), _) if is_active && self.is_short => (headline.to_owned(), None),
+            (_, Some(is_on)) => self.who_is_on(&rules, is_on),
+            (_, None) => (self.who_gets_what(&rules, otherwise), None),
+        };
         if !is_active {
             let is_launched = flag.state == State::Off && self.is_on(otherwise) == Some(true);
             // Only a pin can tell that a flag is stopped.

@@ -33,8 +33,10 @@ impl Resumption {
         };
         let lifted = lift(object.of_type, stopped, layout);
         let text = switch::set(object.of_type, Node::of(&lifted), is_on, layout);
-        let before = self.before.as_ref().filter(|_| has_record(stopped));
-        let before = before.and_then(|before| Some(before.source(before.get(&object.id)?)));
+        if !has_record(stopped) {
+            return Some(text);
+        }
+        let before = self.before.as_ref().and_then(|before| Some(before.source(before.get(&object.id)?)));
         Some(before.filter(|before| canonical(before) == canonical(&text)).map_or(text, str::to_owned))
     }
 }

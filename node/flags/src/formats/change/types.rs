@@ -62,7 +62,8 @@ impl<'a> Search<'a> {
             (Kind::Object, Kind::Object) => {
                 let old: HashMap<_, _> = self.old.members_of(old).into_iter().collect();
                 for (key, new) in self.new.members_of(new) {
-                    if let Some(old) = old.get(&key).filter(|_| step.is_none_or(|it| it == ANY || it == key))
+                    if step.is_none_or(|step| step == ANY || step == key)
+                        && let Some(old) = old.get(&key)
                     {
                         self.compare(*old, new, &path.key(&key), level + 1);
                     }

@@ -273,7 +273,9 @@ fn write(writing: &Writing<'_>) -> String {
     if !has_own || metadata.is_some_and(|metadata| metadata.member("description").is_some()) {
         notes.extend(writing.description());
     }
-    members.extend(writing.description().filter(|_| has_own));
+    if has_own {
+        members.extend(writing.description());
+    }
     if !notes.is_empty() {
         members
             .push(("metadata", Some(set(metadata.map_or("{}", Node::text), notes)).filter(|it| it != "{}")));
@@ -326,9 +328,11 @@ fn write_result(rule: &Rule, hashed: Option<Node<'_>>, otherwise: Option<&str>) 
     }
     // The rule's own part comes first, so that its users keep it when it grows.
     let mut parts = rule.parts();
-    parts.extend(
-        otherwise.filter(|_| rule.rest() > 0.0).map(|it| Part { share: rule.rest(), gives: it.into() }),
-    );
+    if let Some(otherwise) = otherwise
+        && rule.rest() > 0.0
+    {
+        parts.push(Part { share: rule.rest(), gives: otherwise.into() });
+    }
     let scale = if parts.iter().all(|part| part.share.fract() == 0.0) { 1.0 } else { 100.0 };
     let buckets =
         parts.iter().map(|part| format!("[{},{}]", quoted(&part.gives), (part.share * scale).round() as u32));

@@ -64,7 +64,10 @@ pub(super) fn read_in<'a>(flag: &Members<'a>, targeting: Node<'a>) -> Option<Sto
     let may_stop =
         |targeting: &Node<'_>| ["true", TEST_OF_TRUE].iter().any(|it| targeting.text().contains(it));
     let members = Some(targeting).filter(may_stop)?.members();
-    let items = find(&members, "if").filter(|_| members.len() == 1)?.items();
+    if members.len() != 1 {
+        return None;
+    }
+    let items = find(&members, "if")?.items();
     let ([test, variant] | [test, variant, _]) = items[..] else { return None };
     let variant = variant.string()?;
     let value = find(flag, VARIANTS)?.member(&variant)?;
@@ -155,8 +158,12 @@ fn stub(_: Node<'_>, value: &SafeValue) -> String {
 
 /// Changes no other byte, so that a flag has its former digest after the stop.
 fn with_targeting(flag: Node<'_>, targeting: Option<String>) -> String {
-    let added = targeting.clone().filter(|_| flag.member(TARGETING).is_none());
-    let added = Vec::from_iter(added.map(|targeting| (TARGETING.to_owned(), targeting)));
+    let added = match &targeting {
+        Some(targeting) if flag.member(TARGETING).is_none() => {
+            vec![(TARGETING.to_owned(), targeting.clone())]
+        }
+        _ => Vec::new(),
+    };
     rewrite(
         flag,
         |key, old| if key == TARGETING { targeting.clone().map(Cow::from) } else { Some(old.text().into()) },

@@ -48,7 +48,8 @@ pub(super) fn scan<'a>(scan: &mut Scan<'a>, parts: &Members<'a>) -> Result<(), T
                     &path.key("targetAppIDs").index(index),
                 );
             }
-            let entity = find(&members, "entity").filter(|_| matches!(of_type, Type::Gate | Type::Config));
+            let entity =
+                if matches!(of_type, Type::Gate | Type::Config) { find(&members, "entity") } else { None };
             let kind = entity.and_then(Node::string).filter(|entity| entity.len() <= MAX_KIND_BYTES);
             scan.add(of_type, name, node, &members, Extras { kind, ..extras })?;
         }

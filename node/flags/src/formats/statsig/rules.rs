@@ -234,10 +234,13 @@ impl Reader<'_> {
             ..Rule::default()
         };
         let share = member("passPercentage").and_then(Node::number).filter(|it| (0.0..=100.0).contains(it));
-        let value = member("returnValue").filter(|_| share.is_some() && member("configDelegate").is_none());
-        match (share, value.and_then(|value| self.variant(value))) {
-            (Some(share), Some(gives)) => Rule { share, gives, ..rule },
-            _ => Rule { custom: Some(compact(&set(node.text(), [("conditions", None)]))), ..rule },
+        if let Some(share) = share
+            && member("configDelegate").is_none()
+            && let Some(gives) = member("returnValue").and_then(|value| self.variant(value))
+        {
+            Rule { share, gives, ..rule }
+        } else {
+            Rule { custom: Some(compact(&set(node.text(), [("conditions", None)]))), ..rule }
         }
     }
 }
@@ -301,9 +304,9 @@ fn write_rule(writing: &Writing<'_>, pair: &Pair<'_>, position: usize) -> String
         members.extend(was_custom.then_some(("configDelegate", None)));
         members.push(("returnValue", writing.new.value(&rule.gives).map(str::to_owned)));
     }
-    match pair.old.filter(|_| pair.keeps_conditions()) {
-        Some(old) => members.extend(as_in(Node::of(&old.source), &["conditions"])),
-        None => members.push(("conditions", Some(conditions::write(pair, &unit)))),
+    match pair.old {
+        Some(old) if pair.keeps_conditions() => members.extend(as_in(Node::of(&old.source), &["conditions"])),
+        _ => members.push(("conditions", Some(conditions::write(pair, &unit)))),
     }
     set(&base, members)
 }

@@ -224,12 +224,15 @@ fn write_rule(pair: &Pair<'_>, feature: &str) -> String {
     if pair.keeps_conditions() && pair.keeps_result() && !stored.is_empty() {
         return stored.to_owned();
     }
-    let base = Node::of(rule.custom.as_deref().filter(|_| !pair.keeps_result()).unwrap_or(stored));
+    let base = match &rule.custom {
+        Some(custom) if !pair.keeps_result() => Node::of(custom),
+        _ => Node::of(stored),
+    };
     let name = text(base.member("name"));
     let mut members = Vec::new();
     if rule.custom.is_none() && (name != "default" || !pair.keeps_result()) {
         let parameters = base.member(PARAMETERS).unwrap_or(Node::of("{}"));
-        let key = share_key(&name).filter(|_| pair.old.is_some_and(|old| old.custom.is_none()));
+        let key = if pair.old.is_some_and(|old| old.custom.is_none()) { share_key(&name) } else { None };
         let mut changes = vec![(key.unwrap_or("rollout"), Some(format!("\"{}\"", rule.share.round() as u8)))];
         if key.is_none() {
             members.push(("name", Some(quoted("flexibleRollout"))));

@@ -273,7 +273,8 @@ impl Pair {
         let version = random.u64(1..=self.stopped.version());
         let seed = random.u64(..);
         if form == Form::Stop {
-            let value = random.choice(VALUES).filter(|_| random.bool());
+            let chosen = random.choice(VALUES);
+            let value = if random.bool() { chosen } else { None };
             self.stopped.stop(&id, value).or_else(|| self.stopped.stop(&id, None))?;
             self.alone.releases.push(self.alone.served().clone());
             return Some(());

@@ -208,8 +208,13 @@ pub(super) fn write(pair: &Pair<'_>) -> String {
 
 /// The expression of a segment.
 pub(super) fn write_alternatives(rules: &[Pair<'_>]) -> String {
-    let alternative = |pair: &Pair<'_>| match pair.old.filter(|_| pair.keeps_conditions()) {
-        Some(old) if rules.len() == 1 || alternatives(Node::of(&old.source)).len() == 1 => old.source.clone(),
+    let alternative = |pair: &Pair<'_>| match pair.old {
+        Some(old)
+            if pair.keeps_conditions()
+                && (rules.len() == 1 || alternatives(Node::of(&old.source)).len() == 1) =>
+        {
+            old.source.clone()
+        }
         // With `and`, two rules about one attribute are not read as one.
         _ if rules.len() > 1 => format!(r#"{{"and":{}}}"#, list(parts(pair))),
         _ => write(pair),

@@ -67,7 +67,10 @@ pub(super) fn bucket_bound(condition: &Condition) -> Option<f64> {
     let Test::Custom { json } = &condition.test else { return None };
     let members = Node::of(json).members();
     let is_bound = text(find(&members, "type")) == "user_bucket" && text(find(&members, "operator")) == "lt";
-    find(&members, "targetValue").filter(|_| is_bound)?.number().map(f64::ceil)
+    if !is_bound {
+        return None;
+    }
+    find(&members, "targetValue")?.number().map(f64::ceil)
 }
 
 fn test(of_type: &str, members: &Members<'_>) -> Option<Test> {

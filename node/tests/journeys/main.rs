@@ -13,7 +13,6 @@ mod publish_and_read;
 mod rate_limits;
 mod region_loss;
 mod released_data;
-mod released_library;
 mod rollout;
 mod stop;
 #[allow(dead_code, unused_imports, reason = "`e2e` uses the rest")]

@@ -88,8 +88,6 @@ fn top_level_modules_have_no_import_cycle() {
     for src in ["node/flags/src", "node/serve/src", "node/control/src", "replication/src"] {
         let mut imports = imports(src);
         assert!(imports.len() > 10, "the imports of {src} were not found");
-        // Other modules only re-export the wrappers at their released paths. Clippy refuses a call of one.
-        imports.retain(|(_, to)| to != "deprecated");
         // An import on a cycle has both a predecessor and a successor.
         for _ in 0..imports.len() {
             let (importing, imported): (BTreeSet<_>, BTreeSet<_>) = imports.iter().cloned().unzip();

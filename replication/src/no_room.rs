@@ -15,7 +15,6 @@ pub struct NoRoom {
 
 /// The stored documents of one environment.
 #[derive(Clone, Debug, PartialEq, Eq)]
-#[non_exhaustive]
 pub struct HistorySize {
     /// `None` if the client may not know the name.
     pub at: Option<EnvironmentRef>,

@@ -23,13 +23,7 @@ pub(crate) fn diagnoses(directory: &Directory) -> impl Iterator<Item = (Environm
             "compare `meridian get {at}` with the document of an edge or an agent, repeat the lost kill switches in \
              one `meridian flag stop`, and then publish"
         );
-        // `Subject` is a released enum, so it cannot get another variant.
-        let diagnosis = Diagnosis {
-            subject: "restore".to_owned(),
-            runbook: "restore-a-backup.md#5-repeat-what-was-lost".to_owned(),
-            ..Subject::State.warning(seen, advice)
-        };
-        (at.clone(), diagnosis)
+        (at.clone(), Subject::Restore.warning(seen, advice))
     })
 }
 

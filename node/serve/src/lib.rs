@@ -6,7 +6,6 @@
 //!
 //! | module | role |
 //! |---|---|
-//! | `deprecated` | released items that the program no longer uses; their old modules only re-export them |
 //! | [`protocols`] | the protocols of foreign SDKs |
 //! | [`http`] | HTTP routes for configs, events and health |
 //! | [`grpc`] | the native API, and the services for edges and agents |
@@ -42,7 +41,6 @@ pub mod auth;
 mod claimant;
 pub mod config;
 pub mod counters;
-mod deprecated;
 pub mod derived;
 pub mod events;
 pub mod fullness;

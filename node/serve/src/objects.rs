@@ -106,7 +106,6 @@ impl Objects {
         Self::within(&Derived::default(), registry)
     }
 
-    #[doc(hidden)]
     pub fn within(derived: &Derived, registry: &mut Registry) -> Self {
         let answers = Family::<_, Counter>::default();
         let counts = ["list", "get", "references", "payload"].map(|query| {
@@ -178,7 +177,6 @@ impl Objects {
     }
 
     /// Makes an index without keeping it. It scans only the objects that a `similar` one of this format lacks. Blocks.
-    #[doc(hidden)]
     pub fn index_plain(&self, format: Format, plain: Bytes, similar: Option<&Index>) -> Indexed {
         let started = Instant::now();
         let index = match similar {

@@ -9,7 +9,6 @@ use axum::response::{IntoResponse, Redirect, Response};
 
 /// A page of the manual.
 #[derive(Debug)]
-#[non_exhaustive]
 pub struct Page {
     /// Below `docs/`, such as `operations/alerts`.
     pub directory: &'static str,

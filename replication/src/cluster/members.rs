@@ -22,7 +22,6 @@ impl Handle {
     }
 
     /// For how long no member that this node reaches has heard that one. It begins anew when this node starts.
-    #[doc(hidden)]
     pub fn silence_of(&self, node_id: u64) -> Duration {
         self.state.local.lookout.silence_of(node_id)
     }

@@ -242,13 +242,7 @@ impl Survey {
                 "denied clients{of} get no changes, not even kill switches ({names}); {}",
                 causes(clients)?
             );
-            // The released enum of subjects cannot gain a variant.
-            let diagnosis = Diagnosis {
-                subject: "denials".to_owned(),
-                runbook: "doctor.md#denials".to_owned(),
-                ..Subject::Rollouts.warning(seen, "give each client a valid credential, or end it")
-            };
-            Some((at, diagnosis))
+            Some((at, Subject::Denials.warning(seen, "give each client a valid credential, or end it")))
         });
         diagnoses.collect()
     }

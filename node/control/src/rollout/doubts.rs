@@ -158,10 +158,5 @@ fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection,
     let advice = format!(
         "{action}. `meridian rollout wait {at} --version {version} --until clients:100% --wait-for 1s` lists the clients"
     );
-    // The released enum of subjects cannot gain a variant.
-    Diagnosis {
-        subject: "rejections".to_owned(),
-        runbook: "alerts/MeridianConfigRejected.md".to_owned(),
-        ..Subject::Rollouts.warning(seen, advice)
-    }
+    Subject::Rejections.warning(seen, advice)
 }

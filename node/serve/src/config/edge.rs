@@ -39,7 +39,6 @@ pub struct UpstreamFiles {
 pub const NO_FILE: &str = "/dev/null";
 
 /// What an agent without a region calls its own in responses and metrics.
-#[doc(hidden)]
 pub const UNNAMED_REGION: &str = "local";
 
 pub fn load(sources: Sources) -> Result<Loaded<Edge>, ConfigError> {

@@ -21,8 +21,6 @@ use super::Received;
 use super::metrics::{Metrics, Recipient};
 pub use super::spool::NoRoom;
 use super::spool::{Chunk, Party, Spool};
-#[allow(deprecated, reason = "it keeps a released path")]
-pub use crate::deprecated::spawn;
 use crate::observability::telemetry::with_causes;
 use crate::outbound;
 

@@ -52,7 +52,6 @@ impl Upstream {
 
     /// An agent then keeps the spooled events of other environments. A node of 0.4.0 would take them for those of the
     /// agent's present key.
-    #[doc(hidden)]
     #[must_use]
     pub fn serving(self, is_served: impl Fn(&EnvironmentRef) -> bool + Send + Sync + 'static) -> Self {
         Self { is_served: Some(Arc::new(is_served)), ..self }

@@ -22,8 +22,6 @@ use tower::ServiceExt as _;
 use super::middleware::{Around, GrpcService, Middleware};
 use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
 use crate::auth::Operator;
-#[allow(deprecated, reason = "it keeps a released path")]
-pub use crate::deprecated::Admitted;
 use crate::events::batch::BATCH_BYTES;
 use crate::grpc::operators_only::authenticate;
 use crate::grpc::response::PREFIX_BYTES;

@@ -6,8 +6,6 @@ use axum::http::{Extensions, HeaderMap};
 use tonic::Status;
 
 use crate::auth::{self, Operator, Reason};
-#[allow(deprecated, reason = "it keeps a released path")]
-pub use crate::deprecated::OperatorsOnly;
 use crate::reads::access::Access;
 
 /// Authenticates the sender before the body is read, and stores the operator in `extensions`.

@@ -136,7 +136,6 @@ struct Counters {
 
 impl Counts {
     /// Lets a member know whether its gRPC listener gets connections, so that it steps down as leader if the port is blocked.
-    #[doc(hidden)]
     pub fn report_to(&self, port: PublicPort) {
         self.0.public_port.get_or_init(|| port);
     }

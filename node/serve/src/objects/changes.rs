@@ -82,12 +82,10 @@ impl Objects {
         self.0.explanations.get_or_make(&key, make).await
     }
 
-    #[doc(hidden)]
     pub fn cached_description(&self, old: Option<&Release>, new: &Release, id: &Id) -> Option<Arc<str>> {
         self.0.descriptions.get(&(Key::of(old, new), id.clone(), new.provenance.action(id)))
     }
 
-    #[doc(hidden)]
     pub async fn describe_change(
         &self,
         old: Option<&Release>,

@@ -37,10 +37,16 @@ pub enum Subject {
     Pauses,
     /// The regions that rollout policies name.
     Policies,
+    /// Environments whose clients may hold kill switches that a restore has lost.
+    Restore,
+    /// Clients whose credential is no longer accepted.
+    Denials,
+    /// Clients that reject the served version.
+    Rejections,
 }
 
 impl Subject {
-    /// The released name, and the runbook in `docs/operations` or `docs/tasks`.
+    /// The name, and the runbook in `docs/operations` or `docs/tasks`.
     const fn name_and_runbook(self) -> (&'static str, &'static str) {
         match self {
             Self::Founding => ("founding", "first-cluster.md"),
@@ -64,6 +70,9 @@ impl Subject {
             Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
             Self::Pauses => ("pauses", "doctor.md#pauses"),
             Self::Policies => ("policies", "add-and-remove-a-region.md"),
+            Self::Restore => ("restore", "restore-a-backup.md#5-repeat-what-was-lost"),
+            Self::Denials => ("denials", "doctor.md#denials"),
+            Self::Rejections => ("rejections", "alerts/MeridianConfigRejected.md"),
         }
     }
 

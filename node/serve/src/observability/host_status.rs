@@ -54,7 +54,6 @@ impl Source {
     }
 
     /// Also warns while this budget is too small.
-    #[doc(hidden)]
     pub fn with_budget(self, derived: Derived) -> Self {
         Self { derived: Some(derived), ..self }
     }

@@ -90,7 +90,6 @@ impl Evaluations {
         Self::within(&Derived::default(), metrics)
     }
 
-    #[doc(hidden)]
     pub fn within(derived: &Derived, metrics: Metrics) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {

@@ -89,7 +89,6 @@ impl Renderings {
         Self::within(&Derived::new(capacity_bytes))
     }
 
-    #[doc(hidden)]
     pub fn within(derived: &Derived) -> Self {
         Self(Arc::new(Inner {
             cache: Table::new(derived, charge),

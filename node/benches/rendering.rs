@@ -6,11 +6,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use criterion::{BenchmarkId, Criterion, Throughput, criterion_group, criterion_main};
-use meridian::protocols::statsig::render as statsig;
-use meridian::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
-use meridian::render::coding::Coding;
 use meridian_model::{Document, Format, Release};
 use meridian_replication::reads::catalog::Served;
+use meridian_serve::protocols::statsig::render as statsig;
+use meridian_serve::render::cache::{DEFAULT_CAPACITY_BYTES, Renderings};
+use meridian_serve::render::coding::Coding;
 use tokio::runtime::Runtime;
 
 /// A small project, and a large one.

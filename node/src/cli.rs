@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::sync::LazyLock;
 
 use clap::{Args, Parser, Subcommand};
-use meridian::config::edge::NO_FILE;
 use meridian_ctl::Global;
 use meridian_proto::formats;
+use meridian_serve::config::edge::NO_FILE;
 
 mod help;
 mod parse;

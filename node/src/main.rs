@@ -8,11 +8,11 @@ use futures::future::BoxFuture;
 use meridian::commands::{
     audit, backup, bench, bundle, cert, dev, doctor, health, init, interface, recover, restore, token,
 };
-use meridian::config::{self, ConfigError, Loaded, Log, LogFormat, Sources};
 use meridian::server::{self, Load, Process, Reloader};
 use meridian_api::output_queue::STDERR;
 use meridian_ctl::exit::{FAILED, USAGE};
 use meridian_ctl::{Global, OutputFormat};
+use meridian_serve::config::{self, ConfigError, Loaded, Log, LogFormat, Sources};
 use rustix::fs::Mode;
 use rustix::process::umask;
 use tokio::runtime::Runtime;

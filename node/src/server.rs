@@ -15,25 +15,25 @@ use anyhow::Context as _;
 use futures::FutureExt as _;
 #[cfg(not(feature = "simulation"))]
 use futures::future::LocalBoxFuture;
+use meridian_control::backup;
+use meridian_control::http::console;
 use meridian_replication::platform::{self, adopt};
 use meridian_replication::{FatalError, Handle, Options, PeerTls, StartError};
+use meridian_serve::config::Config;
+#[cfg(not(feature = "simulation"))]
+use meridian_serve::config::Listen;
+use meridian_serve::counters;
+use meridian_serve::events::peer_activity;
+use meridian_serve::grpc;
+use meridian_serve::observability::{host_status, slo, telemetry};
+use meridian_serve::reads::streams::Streams;
+use meridian_serve::uptake::RosterFile;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{self, Runtime};
 use tokio::time::{Instant, timeout};
 use tokio_util::sync::CancellationToken;
 
-use crate::backup;
-use crate::config::Config;
-#[cfg(not(feature = "simulation"))]
-use crate::config::Listen;
-use meridian_serve::counters;
-use meridian_serve::uptake::RosterFile;
-
-use crate::events::peer_activity;
-use crate::observability::{host_status, slo, telemetry};
-use crate::reads::streams::Streams;
 use crate::server::supervisor::{Policy, Supervisor};
-use crate::{grpc, http};
 
 #[cfg(not(feature = "simulation"))]
 pub mod agent;
@@ -122,7 +122,7 @@ impl Listeners {
 #[cfg(not(feature = "simulation"))]
 fn bind(key: &'static str, address: SocketAddr) -> anyhow::Result<platform::Bound> {
     let failed = |error| cannot_listen(key, address, error);
-    let listener = crate::listener::bind(address).map_err(failed)?;
+    let listener = meridian_serve::listener::bind(address).map_err(failed)?;
     // A second `listen` only changes the backlog.
     rustix::net::listen(&listener, LISTEN_BACKLOG).map_err(|error| failed(error.into()))?;
     // Logs the actual port in case of port 0.
@@ -186,7 +186,7 @@ async fn run_with(
     let vitals = host_status::Source::new(&config, frontend.places.clone(), frontend.tls_metrics.clone())
         .with_budget(frontend.derived.clone());
 
-    let console = http::console::Source::default();
+    let console = console::Source::default();
     let metrics = Arc::new(metrics);
     let (admin, _stops_admin) =
         frontend.start_admin_listener(&config, listeners.admin, &metrics, &console)?;

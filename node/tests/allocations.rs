@@ -12,12 +12,12 @@ use axum::http::{Request, Version};
 use bytes::Bytes;
 use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
-use meridian::grpc::{self, Backend, Metrics, Services};
-use meridian::http;
-use meridian::http::heads::Heads;
-use meridian::listener::{Handler, Origin};
 use meridian_proto::config::config_service_server::{ConfigService, ConfigServiceServer};
 use meridian_proto::config::*;
+use meridian_serve::grpc::{self, Backend, Metrics, Services};
+use meridian_serve::http;
+use meridian_serve::http::heads::Heads;
+use meridian_serve::listener::{Handler, Origin};
 use prometheus_client::registry::Registry;
 use prost::Message as _;
 use tokio_util::sync::CancellationToken;
@@ -113,7 +113,7 @@ async fn a_fetch_from_memory_waits_for_nothing_and_allocates_little() {
     let node = Node::start().await;
     let document = format!("\"{}\"", "x".repeat(100_000));
     node.publish(Format::Json, &document).await;
-    let ours = grpc::service(
+    let ours = meridian_control::admin::service(
         Services {
             state: Backend::Member(node.handle.clone()),
             access: node.access.clone(),
@@ -157,7 +157,7 @@ async fn an_unchanged_poll_waits_for_nothing_and_allocates_little() {
         metrics: http::Metrics::register(&mut Registry::default(), true),
         is_tls: false,
     };
-    let routes = http::routes::Routes::new(context, meridian::protocols::http_routes()).unwrap();
+    let routes = http::routes::Routes::new(context, meridian_serve::protocols::http_routes()).unwrap();
     let service = http::routes::Service::new(routes, axum::Router::new(), None);
     let poll = || {
         let request = Request::get("/v1/projects/shop/environments/live/config")

@@ -6,8 +6,8 @@ use std::path::PathBuf;
 
 use meridian::commands::dev::Regions;
 use meridian::commands::{cert, init};
-use meridian::config::{self, Config, Sources};
 use meridian_client::Endpoint;
+use meridian_serve::config::{self, Config, Sources};
 use tempfile::TempDir;
 
 /// Loads the input as a configuration file.

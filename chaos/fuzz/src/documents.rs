@@ -1,11 +1,11 @@
 //! Documents: published, checked, stored, rendered.
 
 use bytes::Bytes;
-use meridian::protocols::flagd::render as flagd;
-use meridian::protocols::statsig::render as statsig;
 use meridian_flags::formats::{self, STATSIG_ENVELOPE_BYTES};
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::{Document, EnvironmentRef, Format, wire};
+use meridian_serve::protocols::flagd::render as flagd;
+use meridian_serve::protocols::statsig::render as statsig;
 
 /// An accepted document is JSON and round-trips through storage.
 pub fn publish_json(input: &[u8]) {

@@ -3,19 +3,19 @@
 use std::sync::LazyLock;
 use std::time::Duration;
 
-use meridian::events::batch::{BATCH_BYTES, BatchError, parts};
-use meridian::events::{Events, Metrics};
-use meridian::http::config::poll::Poll;
-use meridian::http::negotiation::Preconditions;
-use meridian::protocols::statsig::initialize::request::Request;
-use meridian::reads::consistency::Consistency;
-use meridian::render::coding::Coding;
 use meridian_evaluation::Budget;
 use meridian_evaluation::statsig::{Engine, Question, Visit};
 use meridian_evaluation::trial::Surroundings;
 use meridian_model::{Digest, EnvironmentRef};
 use meridian_proto::raft::ActivityRequest;
 use meridian_proto::{config, statsig};
+use meridian_serve::events::batch::{BATCH_BYTES, BatchError, parts};
+use meridian_serve::events::{Events, Metrics};
+use meridian_serve::http::config::poll::Poll;
+use meridian_serve::http::negotiation::Preconditions;
+use meridian_serve::protocols::statsig::initialize::request::Request;
+use meridian_serve::reads::consistency::Consistency;
+use meridian_serve::render::coding::Coding;
 use prost::Message as _;
 
 /// A message of a peer; the first byte says which.

@@ -5,9 +5,9 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
-use meridian::config::{self, Sources};
 use meridian::server::{self, Listeners};
 use meridian_client::proto::formats;
+use meridian_serve::config::{self, Sources};
 use sha2::{Digest as _, Sha256};
 use turmoil::net::TcpListener;
 

@@ -13,10 +13,10 @@ use std::time::Duration;
 
 use anyhow::{Context as _, anyhow};
 use futures::FutureExt as _;
-use meridian::config::{self, Sources};
-use meridian::observability::telemetry::with_causes;
 use meridian_replication::offline::recovery::{self, Restore};
 use meridian_replication::simulation;
+use meridian_serve::config::{self, Sources};
+use meridian_serve::observability::telemetry::with_causes;
 use turmoil::Sim;
 
 use self::journal::Journal;

@@ -3,9 +3,8 @@
 use std::path::PathBuf;
 
 use meridian_ctl::{Connection, Global};
-
-use crate::config::edge::{NO_FILE, UNNAMED_REGION};
-use crate::config::{Config, ConfigError, Sources};
+use meridian_serve::config::edge::{NO_FILE, UNNAMED_REGION};
+use meridian_serve::config::{Config, ConfigError, Sources};
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

@@ -6,12 +6,11 @@ use std::path::Path;
 use anyhow::{Context as _, ensure};
 use clap::{Args, Subcommand};
 use futures::future::BoxFuture;
+use meridian_control::backup::{Progress, STDIO, Target, spool_directory, store, temporary_file, verified};
 use meridian_ctl::Global;
 use meridian_proto::admin::BackupHeader;
 use meridian_replication::offline::recovery::Archive;
 use serde_json::json;
-
-use crate::backup::{Progress, STDIO, Target, spool_directory, store, temporary_file, verified};
 
 #[derive(Debug, Args)]
 #[command(args_conflicts_with_subcommands = true, subcommand_negates_reqs = true)]

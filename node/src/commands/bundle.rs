@@ -12,10 +12,9 @@ use anyhow::{Context as _, bail, ensure};
 use clap::Subcommand;
 use meridian_client::bundle::{Bundle, PublicKey};
 use meridian_serve::millis;
+use meridian_serve::tls::validity::about;
 use rcgen::{KeyPair, PKCS_ED25519};
 use serde_json::json;
-
-use crate::tls::validity::about;
 
 #[derive(Debug, Subcommand)]
 pub enum Command {
@@ -62,7 +61,7 @@ pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
             if new {
                 make(&file)?;
             }
-            let key = crate::tls::signing::read("FILE", &file)?.public_key().to_string();
+            let key = meridian_serve::tls::signing::read("FILE", &file)?.public_key().to_string();
             Ok(if as_json { json!({ "public_key": key }).to_string() } else { key })
         }
         Command::Verify { file, keys, max_age } => {

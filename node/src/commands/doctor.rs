@@ -4,11 +4,11 @@
 
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::offline::recovery::retired_by;
+use meridian_serve::config::{self, Config, Loaded, Sources};
+use meridian_serve::observability::diagnosis::{Subject, sort_by_severity};
+use meridian_serve::observability::host_checks::{NodeFacts, diagnose};
+use meridian_serve::observability::host_status::{self, Measured};
 
-use crate::config::{self, Config, Loaded, Sources};
-use crate::observability::diagnosis::{Subject, sort_by_severity};
-use crate::observability::host_checks::{NodeFacts, diagnose};
-use crate::observability::host_status::{self, Measured};
 use crate::server;
 
 pub mod permissions;
@@ -56,7 +56,7 @@ fn retirement(config: &Config) -> Option<Diagnosis> {
 /// Binds and releases each listen address.
 fn listeners(config: &Config) -> Diagnosis {
     let taken = config.listen.by_key().into_iter().filter_map(|(key, address)| {
-        let error = crate::listener::bind(address).err()?;
+        let error = meridian_serve::listener::bind(address).err()?;
         Some(format!("{:#}", server::cannot_listen(key, address, error)))
     });
     let taken: Vec<String> = taken.collect();

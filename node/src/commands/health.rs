@@ -9,6 +9,7 @@ use hyper_util::rt::TokioIo;
 use meridian_client::Options;
 use meridian_ctl::{Global, OutputFormat};
 use meridian_proto::config::config_service_server;
+use meridian_serve::config::Address;
 use rustls::pki_types::ServerName;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -17,8 +18,6 @@ use tonic::transport::{Channel, Endpoint, Uri};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
-
-use crate::config::Address;
 
 #[derive(Debug, clap::Args)]
 pub struct Args {

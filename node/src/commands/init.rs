@@ -10,6 +10,7 @@ use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
 use meridian_api::secret::Kind;
 use meridian_model::Name;
+use meridian_serve::config::{self, ClientCertificates, ConfigError, Problem, Sources};
 use rustls::pki_types::ServerName;
 use tempfile::TempDir;
 
@@ -23,7 +24,6 @@ mod view;
 use super::cert::folder::{Ca, CertificateDir, CertificateRequest, NodeFiles, PUBLIC_NAMES_FILE, cannot_use};
 use super::cert::{MAX_DAYS, path_word};
 use super::token;
-use crate::config::{self, ClientCertificates, ConfigError, Problem, Sources};
 pub(super) use node_config::NodeConfig;
 pub(super) use site::DEFAULT_BASE_PORT;
 pub use site::Site;

@@ -8,14 +8,16 @@ use std::fmt::Write as _;
 
 use axum::Router;
 use clap::{Arg, ArgAction, Command};
+use meridian_control::http::{console, objects, rollout};
 use meridian_flags::findings::rule;
 use meridian_model::audit;
+use meridian_proto::reason;
 use meridian_ratelimit::Limit;
+use meridian_serve::config::schema::{self, SettingSchema, Unset};
+use meridian_serve::http::routes::Route;
+use meridian_serve::{http, protocols};
 
-use crate::config::schema::{self, SettingSchema, Unset};
-use crate::grpc::reason;
-use crate::http;
-use crate::http::routes::Route;
+use crate::http::{admin, openapi};
 
 pub fn lines(program: &Command) -> BTreeSet<String> {
     let mut lines = BTreeSet::new();
@@ -24,17 +26,16 @@ pub fn lines(program: &Command) -> BTreeSet<String> {
         with_aliases(settings).for_each(|setting| of_setting(daemon, &setting, &mut lines));
     }
     let public = [
-        crate::protocols::http_routes().flat_map(of_route).collect(),
-        routes(&http::openapi::routes()),
+        protocols::http_routes().flat_map(of_route).collect(),
+        routes(&openapi::routes()),
         routes(&http::bundle::routes()),
         routes(&http::events::routes()),
         routes(&http::health::public_routes()),
     ];
     // The console's other routes are private to its page.
-    let console = routes(&http::console::routes()).into_iter().filter(|route| route.ends_with("/console/"));
-    let admin =
-        routes(&http::admin::routes()).into_iter().chain(routes(&http::health::routes())).chain(console);
-    let admin = admin.chain(routes(&http::objects::routes())).chain(routes(&http::rollout::routes()));
+    let console = routes(&console::routes()).into_iter().filter(|route| route.ends_with("/console/"));
+    let admin = routes(&admin::routes()).into_iter().chain(routes(&http::health::routes())).chain(console);
+    let admin = admin.chain(routes(&objects::routes())).chain(routes(&rollout::routes()));
     lines.extend(public.concat().iter().map(|route| format!("route http {route}")));
     lines.extend(admin.map(|route| format!("route admin {route}")));
     lines.extend(reason::ALL.iter().map(|name| format!("refusal {name}")));

@@ -4,12 +4,12 @@ use std::os::unix::fs::MetadataExt as _;
 
 use clap::Args;
 use futures::future::BoxFuture;
+use meridian_control::backup::{Progress, blocking, spool_directory, verified};
 use meridian_ctl::shell_word;
 use meridian_replication::offline::recovery::{self, Restore};
+use meridian_serve::config::Config;
 
 use super::continuation::{self, Floor, LAST_STEPS, UNLESS_REHEARSAL};
-use crate::backup::{Progress, blocking, spool_directory, verified};
-use crate::config::Config;
 
 #[derive(Debug, Args)]
 pub struct Source {

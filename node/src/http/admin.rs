@@ -12,19 +12,21 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::get;
 use axum::{Json, Router};
 use meridian_api::views::ServiceLevels;
+use meridian_control::http::console;
 use meridian_replication::platform;
+use meridian_serve::http::health;
+use meridian_serve::http::names::Names;
+use meridian_serve::lifecycle::{Health, HealthError};
+use meridian_serve::listener;
+use meridian_serve::observability::metrics::{Format, Metrics};
+use meridian_serve::observability::slo;
+use meridian_serve::reads::consistency::Stamper;
 use serde_json::json;
 use tokio::runtime;
 use tokio::sync::oneshot;
 use tokio_util::sync::CancellationToken;
 
-use super::names::Names;
-use super::{console, health, runbooks};
-use crate::lifecycle::{Health, HealthError};
-use crate::listener;
-use crate::observability::metrics::{Format, Metrics};
-use crate::observability::slo;
-use crate::reads::consistency::Stamper;
+use super::runbooks;
 
 /// Enough for probes, scrapers and a few operators. SDK connections have a separate limit.
 pub const CONNECTIONS: usize = 64;

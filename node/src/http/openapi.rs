@@ -4,12 +4,13 @@ use axum::Router;
 use axum::http::header::{CACHE_CONTROL, CONTENT_TYPE};
 use axum::response::IntoResponse;
 use axum::routing::get;
+use meridian_serve::http::only_get;
 
 /// `tests/services/openapi.rs` holds it to the routes.
 const DESCRIPTION: &str = include_str!("../../../docs/reference/openapi.json");
 
 pub(crate) fn routes() -> Router {
-    Router::new().route("/openapi.json", get(describe).fallback(super::only_get))
+    Router::new().route("/openapi.json", get(describe).fallback(only_get))
 }
 
 async fn describe() -> impl IntoResponse {

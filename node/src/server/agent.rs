@@ -5,13 +5,13 @@ use std::io;
 use anyhow::{Context as _, anyhow};
 use meridian_ctl::Connection;
 use meridian_model::KeyHash;
+use meridian_serve::config::Config;
 use tokio::runtime::{self, Runtime};
 
 use super::edge::{Listeners, run_with};
 use super::edge_upstream::Follower;
 use super::reload::Reloader;
 use super::{Process, asked_to_stop};
-use crate::config::Config;
 
 /// Each thread keeps memory, and a sidecar sees all cores of its machine.
 const THREADS: usize = 2;

@@ -4,9 +4,8 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use meridian_replication::NotReady;
+use meridian_serve::lifecycle::{Health, HealthError};
 use tokio_util::sync::CancellationToken;
-
-use crate::lifecycle::{Health, HealthError};
 
 const INTERVAL: Duration = Duration::from_secs(2);
 

@@ -7,11 +7,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_replication::{Handle, ServiceState};
+use meridian_serve::lifecycle::{Phase, ServingState, is_drained};
+use meridian_serve::reads::streams::Streams;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
-
-use crate::lifecycle::{Phase, ServingState, is_drained};
-use crate::reads::streams::Streams;
 
 /// The longest delay until a drain starts or progress is reported.
 const POLL_INTERVAL: Duration = Duration::from_millis(250);

@@ -7,8 +7,12 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use futures::FutureExt as _;
+use meridian_control::http::console;
 use meridian_ctl::{Connection, Reloaded, TlsFiles};
 use meridian_replication::platform;
+use meridian_serve::config::edge::UpstreamFiles;
+use meridian_serve::config::{Config, Edge};
+use meridian_serve::grpc;
 use meridian_serve::uptake::RosterFile;
 use tokio::sync::Notify;
 use tokio::time::timeout;
@@ -21,12 +25,9 @@ use super::{
     STREAM_SHUTDOWN_WINDOW, Stop, TASK_STOP_TIMEOUT, raise_descriptor_limit, unless_stopping,
     wait_for_streams,
 };
-use crate::config::edge::UpstreamFiles;
-use crate::config::{Config, Edge};
 use crate::server::edge_upstream::{self, Follower};
 use crate::server::supervisor::{Policy, Supervisor};
 use crate::server::systemd;
-use crate::{grpc, http};
 
 /// systemd holds an application back this long for its agent's first config, and then lets it start with defaults.
 const FIRST_COPY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -45,7 +46,7 @@ pub struct Listeners {
 
 #[cfg(not(feature = "simulation"))]
 impl Listeners {
-    pub fn bind(listen: &crate::config::Listen) -> anyhow::Result<Self> {
+    pub fn bind(listen: &meridian_serve::config::Listen) -> anyhow::Result<Self> {
         Ok(Self {
             grpc: super::bind("grpc", listen.grpc)?,
             http: super::bind("http", listen.http)?,
@@ -87,7 +88,7 @@ pub(super) async fn run_with(
 ) -> anyhow::Result<()> {
     let (frontend, mut metrics) = Frontend::new(&config, raise_descriptor_limit())?;
     let edge_metrics = edge_upstream::Metrics::register(metrics.registry());
-    let console = http::console::Source::default();
+    let console = console::Source::default();
     let metrics = Arc::new(metrics);
     let (admin, _stops_admin) =
         frontend.start_admin_listener(&config, listeners.admin, &metrics, &console)?;

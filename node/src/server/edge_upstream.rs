@@ -9,6 +9,7 @@ use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
+use meridian_serve::config::Config;
 use meridian_serve::uptake::Clients;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
@@ -17,8 +18,6 @@ use prost::Message as _;
 use tokio::sync::Notify;
 use tokio::time::sleep;
 use tokio_util::sync::CancellationToken;
-
-use crate::config::Config;
 
 /// An upstream that sent invalid state, or that of another cluster, would send it again at once. The pause
 /// doubles up to the maximum, because each attempt transfers all rows.

@@ -3,43 +3,47 @@
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use meridian_control::admin::Admin;
+use meridian_control::console::Console;
+use meridian_control::http::console;
+use meridian_control::rollout;
+use meridian_control::writes::Writes;
 use meridian_replication::platform;
+use meridian_serve::admission::{self, Admission, quotas};
+use meridian_serve::auth::{Auth, Denials};
+use meridian_serve::config::{Config, IpFilter};
 use meridian_serve::derived::Derived;
+use meridian_serve::events::upstream::Upstream;
+use meridian_serve::events::{self, Events};
 use meridian_serve::fullness::Fullness;
+use meridian_serve::grpc::{self, Backend};
+use meridian_serve::http::cors::Cors;
+use meridian_serve::http::heads::Heads;
+use meridian_serve::http::routes::Routes;
 use meridian_serve::intake::Intake;
+use meridian_serve::lifecycle::{Health, ServingState, let_clients_go};
+use meridian_serve::listener::{self, ConnectionLimits, Protocol};
+use meridian_serve::objects::Objects;
+use meridian_serve::observability::metrics::{Metrics, Pusher, Pushes};
+use meridian_serve::observability::telemetry::{self, Export, Requests};
+use meridian_serve::reads::access::Access;
+use meridian_serve::reads::agents::Agents;
+use meridian_serve::reads::consistency::{self, ConsistencyChecker, Stamper};
+use meridian_serve::reads::countries::Countries;
+use meridian_serve::reads::evaluations::{self, Evaluations};
+use meridian_serve::reads::payloads::{self, Payloads};
+use meridian_serve::reads::streams::Streams;
+use meridian_serve::render::cache::Renderings;
 use meridian_serve::reviews::Reviews;
+use meridian_serve::tls::{self, ServerTls, Tls};
 use meridian_serve::uptake::Uptake;
+use meridian_serve::{http, protocols};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic_health::server::HealthReporter;
 
 use super::adopted;
-use crate::admission::{self, Admission, quotas};
-use crate::auth::{Auth, Denials};
-use crate::config::{Config, IpFilter};
-use crate::console::Console;
-use crate::events::upstream::Upstream;
-use crate::events::{self, Events};
-use crate::grpc::{self, Backend};
-use crate::http::cors::Cors;
-use crate::http::heads::Heads;
-use crate::http::routes::Routes;
-use crate::lifecycle::{Health, ServingState, let_clients_go};
-use crate::listener::{self, ConnectionLimits, Protocol};
-use crate::objects::Objects;
-use crate::observability::metrics::{Metrics, Pusher, Pushes};
-use crate::observability::telemetry::{self, Export, Requests};
-use crate::reads::access::Access;
-use crate::reads::agents::Agents;
-use crate::reads::consistency::{self, ConsistencyChecker, Stamper};
-use crate::reads::countries::Countries;
-use crate::reads::evaluations::{self, Evaluations};
-use crate::reads::payloads::{self, Payloads};
-use crate::reads::streams::Streams;
-use crate::render::cache::Renderings;
+use crate::http::{admin, openapi};
 use crate::server::supervisor::{Policy, Supervisor};
-use crate::tls::{self, ServerTls, Tls};
-use crate::writes::Writes;
-use crate::{http, protocols, rollout};
 
 /// The parts that exist before the state is loaded.
 pub struct Frontend {
@@ -127,10 +131,9 @@ impl Frontend {
         config: &Config,
         listener: platform::Bound,
         metrics: &Arc<Metrics>,
-        console: &http::console::Source,
-    ) -> anyhow::Result<(impl Future<Output = Result<(), http::admin::Error>> + Send + use<>, DropGuard)>
-    {
-        let places = ConnectionLimits::new(http::admin::CONNECTIONS, http::admin::CONNECTIONS);
+        console: &console::Source,
+    ) -> anyhow::Result<(impl Future<Output = Result<(), admin::Error>> + Send + use<>, DropGuard)> {
+        let places = ConnectionLimits::new(admin::CONNECTIONS, admin::CONNECTIONS);
         let (ip_filter, tls) = (&config.network.admin, self.tls.admin());
         let options = listener::Options {
             // Probes and operators are served while the node drains.
@@ -139,7 +142,7 @@ impl Frontend {
         };
         let (health, stopping) = (self.health.clone(), CancellationToken::new());
         let guard = stopping.clone().drop_guard();
-        let ended = http::admin::spawn(
+        let ended = admin::spawn(
             listener,
             health,
             metrics.clone(),
@@ -156,10 +159,10 @@ impl Frontend {
         &self,
         config: &Config,
         listener: platform::Bound,
-        console: &http::console::Source,
+        console: &console::Source,
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
-        let places = ConnectionLimits::new(http::console::CONNECTIONS, http::console::CONNECTIONS);
+        let places = ConnectionLimits::new(console::CONNECTIONS, console::CONNECTIONS);
         let is_loopback = config.listen.console.is_some_and(|address| address.ip().is_loopback());
         let tls = self.tls.console().filter(|_| !is_loopback);
         let options = listener::Options {
@@ -167,7 +170,7 @@ impl Frontend {
             service: ServingState::default(),
             ..self.options(config, "console", http::PROTOCOL, &config.network.console, places, tls)
         };
-        let router = http::admin::console_alone(console.clone(), self.health.clone());
+        let router = admin::console_alone(console.clone(), self.health.clone());
         let serving = listener::serve_router(adopted(listener)?, router, options, tasks.stopping().clone());
         tasks.spawn("console listener", Policy::Essential, serving);
         Ok(())
@@ -239,7 +242,7 @@ impl Frontend {
             platform::Bound,
             Option<platform::Bound>,
         ),
-        console: &http::console::Source,
+        console: &console::Source,
         tasks: &Supervisor,
     ) -> anyhow::Result<()> {
         let (admission, stopping) = (&self.admission, tasks.stopping());
@@ -248,9 +251,8 @@ impl Frontend {
         let countries = Countries::load(&config.countries)?;
         access.evaluations.countries.get_or_init(|| countries);
         let writes = self.start_rollouts(state.clone(), access, tasks);
-        let admin = writes.map(|writes| {
-            grpc::Admin::new(writes, config.client_secrets_dir.clone()).with_tls(config.into())
-        });
+        let admin = writes
+            .map(|writes| Admin::new(writes, config.client_secrets_dir.clone()).with_tls(config.into()));
         let services = grpc::Services {
             state,
             access: access.clone(),
@@ -267,7 +269,8 @@ impl Frontend {
         if let Some(member) = services.state.member() {
             options.counts.report_to(member.public_port());
         }
-        let service = grpc::service(services.clone(), admin).context("cannot serve grpc")?;
+        let service =
+            meridian_control::admin::service(services.clone(), admin).context("cannot serve grpc")?;
         let serving = service.serve(adopted(grpc_listener)?, options, stopping.clone());
         tasks.spawn("grpc listener", Policy::Essential, serving);
         if let Some(sdk_listener) = sdk_listener {
@@ -290,7 +293,7 @@ impl Frontend {
             key_file: config.bundle_key_file.clone(),
             cluster_id: config.cluster_id.to_string(),
         };
-        let others = http::openapi::routes()
+        let others = openapi::routes()
             .fallback(protocols::no_such_path)
             .merge(http::bundle::routes().with_state(signed))
             .merge(http::events::router(access.clone(), self.event_metrics.clone()))

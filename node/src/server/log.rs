@@ -3,13 +3,12 @@
 use std::{fmt, io};
 
 use meridian_api::output_queue::STDERR;
+use meridian_serve::config::Log;
+use meridian_serve::observability::telemetry;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::{DescriptorEncoder, EncodeMetric as _};
 use prometheus_client::metrics::MetricType;
 use prometheus_client::metrics::counter::ConstCounter;
-
-use crate::config::Log;
-use crate::observability::telemetry;
 
 /// Waits briefly for the last lines when it is dropped.
 #[derive(Debug)]

@@ -4,11 +4,11 @@ use std::collections::BTreeSet;
 use std::io;
 
 use meridian_replication::platform::offload;
+use meridian_serve::config::{Config, ConfigError, Loaded, Setting, Sources};
 use tokio::signal::unix::{Signal, SignalKind, signal};
 
 use super::frontend::Frontend;
 use super::supervisor::{Policy, Supervisor};
-use crate::config::{Config, ConfigError, Loaded, Setting, Sources};
 
 /// Reads the configuration of a node or of an edge.
 pub type Load = fn(Sources) -> Result<Loaded, ConfigError>;

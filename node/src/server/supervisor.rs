@@ -10,12 +10,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::FutureExt as _;
+use meridian_serve::observability::telemetry::with_causes;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
-
-use crate::observability::telemetry::with_causes;
 
 /// The consequence of a task's unexpected end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -11,10 +11,9 @@ use std::io;
 use std::os::unix::net::UnixDatagram;
 use std::time::Duration;
 
+use meridian_serve::lifecycle::Health;
 use sd_notify::NotifyState;
 use tokio_util::sync::CancellationToken;
-
-use crate::lifecycle::Health;
 
 /// The status update interval. A short watchdog timeout shortens it.
 const INTERVAL: Duration = Duration::from_secs(1);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::LazyLock;
 use std::{env, fs};
 
-use meridian::config::schema::{self, SettingSchema, Unset};
+use meridian_serve::config::schema::{self, SettingSchema, Unset};
 
 use crate::support::{Behavior, Cluster, Collector, ManualCluster, http_get, meridian, meridian_with};
 

@@ -4,12 +4,12 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::Duration;
 
-use meridian::config::Limits;
 use meridian_proto::admin::{
     ListLimitsRequest, ListProjectsRequest, PublishRequest, Quota, SetLimitRequest, set_limit_request::Target,
 };
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest, WatchConfigResponse};
+use meridian_serve::config::Limits;
 use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::{Channel, Endpoint};

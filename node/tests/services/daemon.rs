@@ -8,13 +8,13 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
-use meridian::config::{self, Config, Listen, Sources};
 use meridian::server::{self, Listeners, Stop};
 use meridian_client::{Accept, Client, PublishOptions};
 use meridian_proto::admin::{
     ClusterStatusRequest, ClusterStatusResponse, CreateEnvironmentRequest, CreateProjectRequest,
 };
 use meridian_proto::config::{Format, Release};
+use meridian_serve::config::{self, Config, Listen, Sources};
 use meridian_testing::{DEADLINE, Port, Timers};
 use sha2::{Digest as _, Sha256};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};

@@ -2,13 +2,13 @@
 
 use std::net::SocketAddr;
 
-use meridian::config::{self, Listen, Sources};
 use meridian::server::edge::Listeners;
 use meridian::server::{self};
 use meridian_proto::admin::{ChangeIdListRequest, ListProjectsRequest, Role};
 use meridian_proto::config::{Demand, Format, GetConfigRequest, GetConfigResponse, WatchConfigRequest};
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::relay::{FollowRequest, ProveRequest};
+use meridian_serve::config::{self, Listen, Sources};
 use tonic::{Code, Status};
 
 use crate::client::*;

@@ -1,9 +1,9 @@
 //! A node that is out of streams or connections still takes light clients and operators.
 
-use meridian::config::Limits;
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{Format, GetConfigRequest, WatchConfigRequest, WatchConfigResponse};
+use meridian_serve::config::Limits;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 use tonic_types::StatusExt as _;

@@ -3,9 +3,9 @@
 use std::time::{Duration, Instant};
 
 use axum::http::Version as Protocol;
-use meridian::config::Limits;
 use meridian_model::{Mutation, RequestId};
 use meridian_proto::config::Format;
+use meridian_serve::config::Limits;
 use meridian_testing::DEADLINE;
 use reqwest::header::{
     ACCEPT_ENCODING, AUTHORIZATION, CACHE_CONTROL, CONTENT_LENGTH, ETAG, IF_NONE_MATCH, VARY,

@@ -1,8 +1,8 @@
 //! `StatsigForwardProxy`.
 
-use meridian::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use meridian_proto::config::Format;
 use meridian_proto::statsig::{ConfigSpecRequest, ConfigSpecResponse};
+use meridian_serve::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use tonic::Code;
 
 use crate::client::*;
@@ -15,7 +15,7 @@ fn ask(since_time: u64) -> ConfigSpecRequest {
 }
 
 fn rendered(time_ms: u64) -> ConfigSpecResponse {
-    let spec = meridian::protocols::statsig::render::render(PROJECT.as_bytes(), time_ms).unwrap();
+    let spec = meridian_serve::protocols::statsig::render::render(PROJECT.as_bytes(), time_ms).unwrap();
     ConfigSpecResponse { spec, last_updated: time_ms, zstd_dict_id: None }
 }
 

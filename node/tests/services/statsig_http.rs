@@ -1,8 +1,8 @@
 //! Statsig's "download config specs" over HTTP, for polling SDKs.
 
-use meridian::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use meridian_proto::config::Format;
 use meridian_proto::statsig::ConfigSpecRequest;
+use meridian_serve::protocols::statsig::render::{EMPTY, NO_UPDATES};
 use meridian_testing::DEADLINE;
 use reqwest::Client;
 use reqwest::header::{ACCEPT_ENCODING, CONTENT_ENCODING, VARY};
@@ -48,7 +48,7 @@ async fn statsig_poll_returns_each_project_once() {
 
     let first = cluster.publish(Format::Statsig, PROJECT).await.time_ms;
     let rendered =
-        |time_ms| meridian::protocols::statsig::render::render(PROJECT.as_bytes(), time_ms).unwrap();
+        |time_ms| meridian_serve::protocols::statsig::render::render(PROJECT.as_bytes(), time_ms).unwrap();
     for (since_time, expected) in [
         (0, (rendered(first), Some(first), false)),
         (first - 1, (rendered(first), Some(first), false)),
@@ -85,7 +85,7 @@ async fn statsig_poll_negotiates_coding() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let large = gates(200);
     let time_ms = cluster.publish(Format::Statsig, &large).await.time_ms;
-    let expected = meridian::protocols::statsig::render::render(large.as_bytes(), time_ms).unwrap();
+    let expected = meridian_serve::protocols::statsig::render::render(large.as_bytes(), time_ms).unwrap();
     let url = format!("http://{}{PATH}", cluster.nodes[0].listen.http);
     let ask = async |accepts: &str, since_time: u64| {
         let by_get =

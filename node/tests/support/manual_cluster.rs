@@ -7,7 +7,7 @@ use std::process::ExitStatus;
 use std::time::Duration;
 
 use meridian::commands::dev::Ports;
-use meridian::config::Listen;
+use meridian_serve::config::Listen;
 use meridian_testing::Timers;
 use rustix::process::Signal;
 use serde_json::Value;

@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use anyhow::anyhow;
-use meridian::observability::telemetry::with_causes;
 use meridian_chaos::random::Random;
 use meridian_replication::simulation;
+use meridian_serve::observability::telemetry::with_causes;
 use turmoil::Sim;
 
 use crate::crashes::points::Side;

@@ -1,11 +1,11 @@
 //! The law of a review: after a write, each region serves what the dry run of that write has said for it.
 
 use anyhow::{Result, ensure};
-use meridian::objects::words;
 use meridian_client::Config;
 use meridian_client::proto::admin_v2::WriteResponse;
 use meridian_flags::formats;
 use meridian_model::Format;
+use meridian_serve::objects::words;
 
 /// `before` and `after` are what the regions serve, in the order of the stages. A rollout has reached the first region.
 pub(super) fn check(

@@ -16,11 +16,11 @@ use meridian_proto::admin::{
     PublishRequest, object_change,
 };
 use meridian_proto::config;
+use meridian_serve::objects::answers::Question;
+use meridian_serve::objects::{Objects, QuestionError, Source};
 use serde_json::{Map, Value, json};
 
 use super::project::Project;
-use crate::objects::answers::Question;
-use crate::objects::{Objects, QuestionError, Source};
 
 /// Each of these first gates is a segment that others refer to.
 const SEGMENTS: u32 = 100;

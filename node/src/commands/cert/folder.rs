@@ -20,13 +20,13 @@ use std::{fs, str};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use meridian_model::Name;
+use meridian_serve::config::ClientCertificates;
 use rustls::pki_types::ServerName;
 use tempfile::NamedTempFile;
 
 use super::authority::{Authority, Purpose};
 use super::node::Node;
 use super::path_word;
-use crate::config::ClientCertificates;
 
 /// Keeps the values of `meridian init --public-name`, for added nodes and renewals.
 pub(crate) const PUBLIC_NAMES_FILE: &str = "public-names.txt";

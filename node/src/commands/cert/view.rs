@@ -3,13 +3,13 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
+use meridian_serve::config::ClientCertificates;
 use rustls::pki_types::ServerName;
 use serde_json::json;
 
 use super::folder::{CertificateDir, CertificateRequest, NodeFiles, Pair};
 use super::path_word;
 use super::renewal::{Renewal, Renewed};
-use crate::config::ClientCertificates;
 
 const AFTER_RENEWAL: &str =
     "Copy the .pem files of each directory to its machine. Running nodes load them within seconds.";

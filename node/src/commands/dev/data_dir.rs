@@ -8,6 +8,7 @@ use anyhow::{Context as _, ensure};
 use meridian_api::secret::Kind;
 use meridian_client::tls::Identity;
 use meridian_client::{Client, Options, Tls};
+use meridian_serve::config::ClientCertificates;
 use serde::{Deserialize, Serialize};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -18,7 +19,6 @@ use crate::commands::cert::folder::{
 };
 use crate::commands::init::{DEFAULT_BASE_PORT, NodeConfig, Site};
 use crate::commands::token;
-use crate::config::ClientCertificates;
 
 const RECORD_FILE: &str = "cluster.json";
 
@@ -210,7 +210,7 @@ pub(super) mod tests {
     use std::path::Path;
 
     use super::*;
-    use crate::config::{self, Clients, Config, Role, Sources};
+    use meridian_serve::config::{self, Clients, Config, Role, Sources};
 
     fn args(regions: &str, base_port: u16, tls: Encryption) -> Args {
         let regions = Some(regions.parse().unwrap());

@@ -3,8 +3,7 @@
 use std::net::{Ipv4Addr, TcpListener};
 
 use anyhow::{anyhow, bail, ensure};
-
-use crate::config::Listen;
+use meridian_serve::config::Listen;
 
 /// Region number `i` has the four ports from `base + 10 * i` on.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

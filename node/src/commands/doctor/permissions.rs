@@ -9,13 +9,13 @@ use std::process::Command;
 use std::{fs, io};
 
 use meridian_proto::admin::Diagnosis;
+use meridian_serve::config::Config;
+use meridian_serve::observability::diagnosis::Subject;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
 use rustix::process::geteuid;
 
 use crate::commands::cert::path_word;
-use crate::config::Config;
-use crate::observability::diagnosis::Subject;
 
 /// Names the first file that this process cannot use. It must be able to read a file, and to read and write
 /// everything in a directory.

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::ValueEnum;
+use meridian_serve::config::{self, Sources};
 use tempfile::TempDir;
 use toml::{Table, Value};
 
@@ -16,7 +17,6 @@ use super::{DATA_DIR, Init, NODE_FILE, Site, listed};
 use crate::commands::cert::authority::Purpose;
 use crate::commands::cert::folder::{CertificateDir, NodeFiles, PRIVATE_MODE, cannot_use, write_atomically};
 use crate::commands::token;
-use crate::config::{self, Sources};
 
 mod known;
 mod secrets;

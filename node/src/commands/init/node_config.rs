@@ -4,11 +4,11 @@ use std::fmt::Write as _;
 use std::path::PathBuf;
 
 use anyhow::Context as _;
+use meridian_serve::config::ClientCertificates;
 
 use super::Site;
 use crate::commands::cert::folder::NodeFiles;
 use crate::commands::token;
-use crate::config::ClientCertificates;
 
 pub(crate) struct NodeConfig<'a> {
     pub(crate) cluster_id: &'a str,

@@ -6,10 +6,10 @@ use std::str::FromStr;
 
 use anyhow::{Context as _, anyhow, bail};
 use meridian_model::Name;
+use meridian_serve::config::Listen;
 use rustls::pki_types::ServerName;
 
 use crate::commands::cert;
-use crate::config::Listen;
 
 pub(super) const PORTS_PER_NODE: u16 = 4;
 

@@ -1,10 +1,10 @@
 #![allow(clippy::unwrap_used)]
 
 use clap::FromArgMatches as _;
+use meridian_serve::config::Config;
 use serde_json::Value;
 
 use super::*;
-use crate::config::Config;
 
 pub(super) const THREE: &str =
     "--node 1=us-east/a@10.0.0.1 --node 2=eu-west/a@two.example --node 3=ap-south/a@[2001:db8::3]:7500";

@@ -89,7 +89,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
     );
     if cluster.made_certificates() {
         let _ = writeln!(text, "  export MERIDIAN_CA={}", path_word(&folder.authority().certificate));
-        if cluster.args.client_certificates == crate::config::ClientCertificates::Required {
+        if cluster.args.client_certificates == meridian_serve::config::ClientCertificates::Required {
             let client = folder.client();
             let _ = writeln!(text, "  export MERIDIAN_CLIENT_CERTIFICATE={}", path_word(&client.certificate));
             let _ = writeln!(text, "  export MERIDIAN_CLIENT_KEY={}", path_word(&client.key));

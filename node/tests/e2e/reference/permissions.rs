@@ -8,7 +8,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
 
 use bytes::{Buf, BufMut};
-use meridian::grpc::permission::{self, Permission};
+use meridian_control::admin::permission::{self, Permission};
 use meridian_model::{KeyHash, Role};
 use meridian_proto::codec::Prost;
 use prost::Message;

@@ -4,13 +4,13 @@ use std::collections::BTreeSet;
 use std::fmt::Debug;
 use std::sync::Arc;
 
-use meridian::objects::answers::Question;
-use meridian::objects::{Objects, Query, QuestionError, Source};
 use meridian_flags::edits::{Change, edit};
 use meridian_flags::formats;
 use meridian_flags::objects::{Id, Index, REST, Type};
 use meridian_model::Digest;
 use meridian_proto::admin::{GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, Reference};
+use meridian_serve::objects::answers::Question;
+use meridian_serve::objects::{Objects, Query, QuestionError, Source};
 use serde_json::{Value, json};
 
 use super::random::{NAMES, Random};

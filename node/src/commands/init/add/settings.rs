@@ -5,11 +5,11 @@ use std::path::Path;
 
 use anyhow::Context as _;
 use meridian_client::Options;
+use meridian_serve::config::schema;
 use toml::{Table, Value};
 
 use super::{Addition, EDGE_TOKEN_FILE};
 use crate::commands::cert::folder::{CertificateDir, NodeFiles, Pair};
-use crate::config::schema;
 
 pub(super) fn of_node(addition: &Addition<'_>) -> anyhow::Result<Table> {
     let Addition { site, role, nodes, .. } = addition;

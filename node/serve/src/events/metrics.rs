@@ -67,8 +67,6 @@ enum RefusalReason {
 /// Why an acknowledged event does not reach its destination.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, EncodeLabelValue)]
 pub(super) enum DropReason {
-    /// Stays 0, because a batch that finds no room is refused. Dashboards of earlier releases name it.
-    Queue,
     /// The spool was full.
     Spool,
     /// The disk failed, or is full.
@@ -83,8 +81,8 @@ pub(super) enum DropReason {
 }
 
 impl DropReason {
-    const ALL: [Self; 7] =
-        [Self::Queue, Self::Spool, Self::Disk, Self::Refused, Self::Malformed, Self::Oversized, Self::Public];
+    const ALL: [Self; 6] =
+        [Self::Spool, Self::Disk, Self::Refused, Self::Malformed, Self::Oversized, Self::Public];
 }
 
 impl Metrics {

@@ -49,7 +49,7 @@ static IS_RAFT_STOPPING: AtomicBool = AtomicBool::new(false);
 
 /// Starts logging. `stderr` must not block. Once per process: a second call changes nothing.
 pub fn start<W: io::Write + 'static>(log: &Log, stderr: fn() -> W) {
-    let filter = EnvFilter::try_new(for_all_crates(&log.filter)).unwrap_or_else(|_| EnvFilter::new("info"));
+    let filter = EnvFilter::try_new(&log.filter).unwrap_or_else(|_| EnvFilter::new("info"));
     // Without a hint, the combined filter would lose the level of the first one.
     let filter =
         filter.and(dynamic_filter_fn(|line, _| !is_expected(line)).with_max_level_hint(Level::TRACE));
@@ -79,15 +79,6 @@ pub fn expect_raft_to_stop() {
 /// Its core and its storage report real failures under other targets.
 fn is_expected(line: &Metadata<'_>) -> bool {
     IS_RAFT_STOPPING.load(Ordering::Relaxed) && line.target().starts_with("openraft::raft::")
-}
-
-/// Lets a directive such as `meridian::rollout=debug` apply in whichever crate of the daemon has that module.
-fn for_all_crates(filter: &str) -> String {
-    let modules = filter.split(',').filter_map(|directive| directive.strip_prefix("meridian::"));
-    modules.fold(filter.to_owned(), |filter, module| {
-        let in_control = module.replace("grpc::admin", "admin").replace("grpc=", "admin=");
-        format!("{filter},meridian_serve::{module},meridian_control::{in_control}")
-    })
 }
 
 /// Looks up the global tracer for each span, because logging starts before the exporter does.
@@ -123,22 +114,4 @@ fn panicked(info: &PanicHookInfo<'_>) {
 pub fn with_causes(error: &dyn Error) -> String {
     let causes = std::iter::successors(error.source(), |cause| (*cause).source());
     causes.fold(error.to_string(), |line, cause| format!("{line}: {cause}"))
-}
-
-#[cfg(test)]
-mod tests {
-    use tracing::enabled;
-
-    use super::*;
-
-    #[test]
-    fn released_log_filter_selects_modules_in_all_crates() {
-        let filter = for_all_crates("warn,meridian::rollout=debug,meridian::auth=off,meridian::grpc=info");
-        tracing::subscriber::with_default(registry().with(EnvFilter::new(filter)), || {
-            assert!(enabled!(target: "meridian_control::rollout::controller", Level::DEBUG));
-            assert!(enabled!(target: "meridian_control::admin::backup", Level::INFO));
-            assert!(!enabled!(target: "meridian_serve::auth::denials", Level::WARN));
-            assert!(!enabled!(target: "meridian_serve::listener", Level::INFO));
-        });
-    }
 }

@@ -20,37 +20,11 @@ pub struct Page {
 /// The pages of the manual, embedded by `build.rs`.
 pub static PAGES: &[Page] = include!(concat!(env!("OUT_DIR"), "/pages.rs"));
 
-/// The names of pages in earlier releases, and the pages that have their text now.
-const MERGED: [(&str, &str); 18] = [
-    ("benchmarks.md", "performance.md"),
-    ("bundles.md", "client.md"),
-    ("draining-and-rolling-restarts.md", "upgrading.md"),
-    ("exit-codes-and-errors.md", "errors.md"),
-    ("flagd-daemon.md", "flagd.md"),
-    ("large-documents.md", "publishing.md"),
-    ("measurements.md", "performance.md"),
-    // Without a directory, this name means the reference.
-    ("operations/metrics.md", "monitoring.md"),
-    ("publish-checks.md", "publishing.md"),
-    ("quick-start.md", "first-flag.md"),
-    ("slo.md", "monitoring.md"),
-    ("statsig-forward-proxy.md", "statsig.md"),
-    ("statsig-legacy.md", "statsig.md"),
-    ("statsig-on-device.md", "statsig.md"),
-    ("stop-arrival.md", "stop.md"),
-    ("telemetry.md", "monitoring.md"),
-    ("tour.md", "first-flag.md"),
-    ("upgrade-a-cluster.md", "upgrading.md"),
-];
-
-/// Finds a page by its present or former name, such as `doctor` or `docs/operations/doctor.md`.
+/// Finds a page by its name, such as `doctor` or `docs/operations/doctor.md`.
 pub fn find(path: &str) -> Option<&'static Page> {
-    let path = PathBuf::from(path.to_lowercase()).with_extension("md");
-    let name = match MERGED.iter().find(|(former, _)| path.ends_with(former)) {
-        Some((_, present)) => *present,
-        None => path.file_name()?.to_str()?,
-    };
-    PAGES.iter().find(|page| page.name.eq_ignore_ascii_case(name))
+    let path = PathBuf::from(path).with_extension("md");
+    let name = path.file_name()?;
+    PAGES.iter().find(|page| name.eq_ignore_ascii_case(page.name))
 }
 
 /// Sends a browser to the console's page, which renders the Markdown that other clients get.

@@ -179,8 +179,6 @@ fn runbook_is_a_page_for_browsers_and_text_for_others() {
     let get = |accept| http_get_with(&shared().admin["solo"], "/runbooks/quorum-lost.md", &[accept]).unwrap();
     assert_eq!(get("accept: text/html").0, 303);
     assert!(get("accept: */*").1.starts_with("# "));
-    let (_, former) = http_get_with(&shared().admin["solo"], "/runbooks/slo.md", &["accept: */*"]).unwrap();
-    assert!(former.starts_with("# Monitoring"), "{former}");
 }
 
 #[test]

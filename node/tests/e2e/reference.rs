@@ -190,16 +190,6 @@ fn help_prints_pages_sections_and_commands() {
     for topic in ["meridianstale", "docs/operations/alerts/MeridianStale.md"] {
         assert_eq!(help(topic).ok(), read("operations/alerts/MeridianStale.md"));
     }
-    for (former, present) in [
-        ("statsig-legacy", "guide/statsig.md"),
-        ("quick-start", "guide/first-flag.md"),
-        ("stop-arrival", "guide/stop.md"),
-        ("publish-checks", "guide/publishing.md"),
-        ("upgrade-a-cluster", "operations/upgrading.md"),
-        ("docs/operations/metrics.md", "operations/monitoring.md"),
-    ] {
-        assert_eq!(help(former).ok(), read(present));
-    }
     assert!(help("errors").ok().contains("## Exit codes"));
     assert!(help("docs/reference/metrics.md").ok().contains("| name | type | labels | meaning |"));
     let section = help("docs/operations/doctor.md#disk").ok();

@@ -18,11 +18,6 @@ use super::support::{
 
 const RELEASED: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released/interface.txt");
 
-/// The end of a released line, and of the line that has replaced it. A higher limit refuses no client of the lower one.
-const RAISED_DEFAULTS: [(&str, &str); 1] = [("limits.connections = 20000", "limits.connections = 50000")];
-
-const JUSTFILE: &str = include_str!("../../../justfile");
-
 const CONFIGS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/ctl/examples/gitops");
 
 /// The commands whose JSON fields are recorded. `{id}` is the id of the last key or operator created.
@@ -98,7 +93,8 @@ fn released_interface_is_still_offered() {
     let gone: Vec<&str> = released.lines().filter(|line| !today.has(line)).collect();
     assert!(
         released.lines().count() > 1_000 && gone.is_empty(),
-        "programs of others rest on {gone:#?}: add the new name, and keep the old one beside it"
+        "programs that follow the last release rely on {gone:#?}: keep that, or, if users gain from the break, add an \
+         upgrade step to docs/releases.md and delete these lines from {RELEASED}"
     );
     let demanded: Vec<&String> =
         today.lines.iter().filter(|line| is_newly_required(line, &released)).collect();
@@ -109,8 +105,6 @@ fn released_interface_is_still_offered() {
 #[ignore = "adds the interface of this version, for `just release-formats`"]
 fn write_the_interface_of_this_version() {
     let mut lines = Interface::now().lines;
-    // Only the recipes of 0.1.0 are promised.
-    lines.retain(|line| !line.starts_with("recipe "));
     lines.extend(fs::read_to_string(RELEASED).unwrap().lines().map(str::to_owned));
     fs::write(RELEASED, Vec::from_iter(lines).join("\n") + "\n").unwrap();
 }
@@ -146,10 +140,6 @@ impl Interface {
     fn now() -> Self {
         let mut seen = Self::default();
         seen.lines.extend(meridian(&["interface"]).ok().lines().map(str::to_owned));
-        // A private recipe counts, because `just` still runs it.
-        let recipes = JUSTFILE.lines().filter(|line| line.starts_with(char::is_alphabetic));
-        let recipes = recipes.filter(|line| !line.contains(":="));
-        seen.lines.extend(recipes.map(|line| format!("recipe {}", line.split([' ', ':']).next().unwrap())));
         // Side by side, because both mostly wait.
         let mut changes = seen.clone();
         std::thread::scope(|scope| {
@@ -170,7 +160,6 @@ impl Interface {
         };
         let is_empty = |place: &&String| !self.lines.iter().any(|line| is_in(line, place));
         self.lines.contains(released)
-            || RAISED_DEFAULTS.iter().any(|(old, new)| self.lines.contains(&released.replace(old, new)))
             || self.lines.iter().any(is_same)
             || self.places.iter().filter(|place| is_in(released, place)).any(|place| is_empty(&place))
     }

@@ -197,7 +197,7 @@ async fn run_with(
     let access = frontend.access(&config, &state);
     let roster = RosterFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
     let (events, last_use) = (access.events.clone(), access.auth.last_use().clone());
-    peer_activity::respond_to_peers(&handle, events.clone(), frontend.admission.clone(), last_use.clone());
+    peer_activity::respond_to_peers(&handle, events.clone(), last_use.clone());
     let replica = access.replica.clone();
     let saver = counters::Saver::new(
         &config.data_dir,

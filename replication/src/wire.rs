@@ -351,20 +351,6 @@ impl Wire for AppendResult<TypeConfig> {
     }
 }
 
-/// Decodes the answer to a heartbeat. Takes the log id from the request, because a node of 0.3.0 leaves it out.
-pub(crate) fn heartbeat_result(
-    mut message: proto::AppendResponse,
-    prev_log_id: Option<LogId>,
-) -> Result<AppendResult<TypeConfig>, MalformedError> {
-    let sent = prev_log_id.map(LogId::into_message);
-    match &mut message.result {
-        Some(Answer::Stored(stored)) => stored.last = sent,
-        Some(Answer::Conflict(conflict)) => conflict.prev = sent,
-        _ => {}
-    }
-    AppendResult::from_message(message)
-}
-
 /// An id without a leader means that no entry is stored.
 fn partial(upto: proto::LogId) -> Result<Option<LogId>, MalformedError> {
     if upto == proto::LogId::default() { Ok(None) } else { LogId::from_message(upto).map(Some) }

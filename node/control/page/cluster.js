@@ -7,7 +7,7 @@ import { count, list, rate, sentence, several, span } from "./words.js";
 
 const MAX_SOURCES = 12;
 
-export function showCluster({ status, diagnoses, traffic, traffic_note, refused, freshness }) {
+export function showCluster({ status, diagnoses, traffic, traffic_note, freshness }) {
   const leader = status.nodes.find((node) => node.is_leader);
   write(find("cluster-id"), status.cluster_id);
   // Without a leader the headline says more.
@@ -17,7 +17,6 @@ export function showCluster({ status, diagnoses, traffic, traffic_note, refused,
   drawRing(find("ring"), status.nodes, leader);
   fill(find("nodes"), columns(leader), status.nodes, ({ id }) => id);
   showTraffic(traffic, traffic_note);
-  showRefused(refused);
 }
 
 function showFacts(status, leader) {
@@ -111,16 +110,4 @@ function describeSource({ environment, key, key_label, address, nodes }) {
 function describeRefusals({ refused_per_second, refused_streams_per_second: streams, refused_light_per_second: light, limits }) {
   const notes = [light > 0 && `${rate(light)} light`, streams > 0 && `${rate(streams)} streams`, limits.length > 0 && `by ${list(limits)}`];
   return { text: rate(refused_per_second + streams), note: notes.filter(Boolean).join(", "), tone: light > 0 ? "bad" : undefined };
-}
-
-/** Only nodes before 0.4.0 are in this table. */
-function showRefused(refused) {
-  const allowed = ({ allowed_per_second }) => (allowed_per_second === null ? "any" : rate(allowed_per_second));
-  const nodes = ({ nodes }) => `on ${nodes.length > 1 ? "nodes" : "node"} ${list(nodes.map(String))}`;
-  const columns = [
-    { label: "On older nodes", of: (it) => ({ text: it.name, note: `${it.kind}, ${nodes(it)}` }) },
-    { label: "Refused", kind: "right", of: (it) => rate(it.refused_per_second) },
-    { label: "Allowed a node", kind: "right", of: allowed },
-  ];
-  fill(find("refused"), columns, refused, ({ kind, name }) => `${kind} ${name}`);
 }

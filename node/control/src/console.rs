@@ -11,7 +11,6 @@ use std::time::Duration;
 use axum::http::{Extensions, HeaderMap};
 use meridian_model::{Name, Role};
 use meridian_proto::admin::{ClusterStatusRequest, TailEventsRequest};
-use meridian_proto::raft::{ActivityRequest, RefusedOften};
 use meridian_proto::reason;
 use meridian_serve::auth;
 use meridian_serve::grpc::operators_only;
@@ -70,8 +69,6 @@ struct Cluster {
     asked: Instant,
     status: WholeStatus,
     traffic: Survey,
-    /// The most rejected clients of the members before 0.4.0, which report no traffic.
-    refused: Vec<(u64, RefusedOften)>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -192,22 +189,10 @@ impl Console {
         let asked = Instant::now();
         let (status, traffic) =
             tokio::join!(whole_status(caller, STATUS_PATIENCE), Survey::of_traffic(caller.handle()));
-        let refused = refused_on_older_members(caller, &traffic).await;
-        let cluster = Arc::new(Cluster { asked, status, traffic, refused });
+        let cluster = Arc::new(Cluster { asked, status, traffic });
         *last = Some(cluster.clone());
         cluster
     }
-}
-
-async fn refused_on_older_members(caller: &Caller, traffic: &Survey) -> Vec<(u64, RefusedOften)> {
-    if !caller.handle().members().iter().any(|member| traffic.lacks_traffic_of(member.node_id)) {
-        return Vec::new();
-    }
-    let ask = |node| ActivityRequest { with_refused: traffic.lacks_traffic_of(node), ..Default::default() };
-    let refused = caller.handle().activity(ask).await.into_iter().flat_map(|(node, answer)| {
-        answer.unwrap_or_default().refused.into_iter().map(move |refused| (node, refused))
-    });
-    refused.collect()
 }
 
 fn follow(caller: &Caller, project: Name) -> (Name, Tail) {

@@ -34,7 +34,6 @@ mod sampler;
 mod window;
 
 use refusal_log::RefusalLog;
-pub(crate) use report::refused_most;
 use sampler::Sampler;
 use window::{Counts, Credential, Window};
 

@@ -16,7 +16,6 @@
 //! | `progress` | which clients of one key have a version |
 //! | `roll_call` | joins the rosters of all nodes, and finds the missing clients |
 //! | `history` | when the clients of a key have ended |
-//! | `legacy` | the counts for an older leader |
 //! | `baselines` | the baselines of all nodes, as the leader hands them out |
 //! | `names` | objects for which Statsig SDKs ask |
 //! | `edges` | the same counts from the edges behind this node |
@@ -54,7 +53,6 @@ mod edges;
 mod handover;
 mod history;
 mod ledger;
-mod legacy;
 mod local;
 mod names;
 mod poller;

@@ -152,24 +152,6 @@ fn public_key_reads_no_rules() {
     }
 }
 
-/// It would serve documents to any key that it knows.
-#[test]
-fn older_edge_gets_no_public_key() {
-    let (cluster, key) = cluster();
-    let token = run(&cluster, "operator create edge --role edge");
-    let address = format!("http://{}", cluster.nodes[0].listen.grpc);
-    tokio::runtime::Runtime::new().unwrap().block_on(async {
-        for (version, gets_key) in [("3", false), ("4", true)] {
-            let mut request = bearer(&token, FollowRequest { region: "r1".to_owned(), ..Default::default() });
-            request.metadata_mut().insert(meridian_proto::formats::STATE_METADATA, version.parse().unwrap());
-            let mut relay = RelayServiceClient::connect(address.clone()).await.unwrap();
-            let rows =
-                relay.follow(request).await.unwrap().into_inner().message().await.unwrap().unwrap().rows;
-            assert_eq!(rows.iter().any(|row| row.key.ends_with(&KeyHash::of(&key).0)), gets_key, "{version}");
-        }
-    });
-}
-
 #[test]
 fn ofrep_answers_errors_and_events() {
     let (mut cluster, key) = cluster();

@@ -97,7 +97,7 @@ async fn console_shows_only_operators_projects() {
 
     let mut page = Page::open(node, "", Some(ALICE), "127.0.0.1").await;
     let told = page.hear("cluster").await;
-    assert_eq!((&told["status"]["cluster_id"], &told["refused"]), (&json!("test"), &json!([])));
+    assert_eq!(told["status"]["cluster_id"], "test");
     assert_eq!(page.hear("projects").await, json!({ "names": ["shop"], "are_more": false }));
     assert_eq!(page.hear("project").await["name"], "shop");
     assert_eq!(told["freshness"]["stale"], false);

@@ -1,14 +1,12 @@
 //! The roles of edges and of config reads. `e2e/reference/permissions.rs` tries every call with every token.
 
-use meridian_model::KeyHash;
-use meridian_model::row::RowKey;
 use meridian_proto::admin::Role;
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::relay::{FollowRequest, ProveRequest};
 use tonic::Code;
 
 use crate::client::*;
-use crate::node::{Node, bearing, next};
+use crate::node::{Node, bearing};
 
 #[tokio::test]
 async fn edge_role_replicates_and_cannot_read_configs() {
@@ -49,26 +47,6 @@ async fn grpc_read_enforces_operator_scope() {
     ] {
         node.add_operator(token, Role::Reader, projects).await;
         assert_eq!(node.reads(token).await, expected, "{token}");
-    }
-    node.stop().await;
-}
-
-#[tokio::test]
-async fn older_edge_gets_no_narrow_token() {
-    let (edges, narrow) = ("token-of-the-edges", "token-of-one-environment");
-    let node = Node::serving("1").await;
-    node.add_operator(edges, Role::Edge, &[]).await;
-    node.add_operator(narrow, Role::Reader, &["shop/live"]).await;
-    let ordinary = RowKey::Operator(KeyHash::of(edges));
-    let both = vec![ordinary.clone(), RowKey::NarrowOperator(KeyHash::of(narrow))];
-    for (version, expected) in [("3", vec![ordinary]), ("4", both)] {
-        let mut request = bearing(FollowRequest { region: "here".to_owned(), ..Default::default() }, edges);
-        request.metadata_mut().insert(meridian_proto::formats::STATE_METADATA, version.parse().unwrap());
-        let mut stream = RelayServiceClient::new(node.channel()).follow(request).await.unwrap().into_inner();
-        let rows =
-            next(&mut stream).await.unwrap().rows.into_iter().map(|row| RowKey::decode(&row.key).unwrap());
-        let tokens = rows.filter(|key| matches!(key, RowKey::Operator(_) | RowKey::NarrowOperator(_)));
-        assert_eq!(Vec::from_iter(tokens), expected, "state version {version}");
     }
     node.stop().await;
 }

@@ -266,18 +266,6 @@ async fn targets_survive_rotation_expiry_and_reinstatement() {
 }
 
 #[tokio::test]
-async fn older_edge_gets_all_keys_but_bound_ones() {
-    let node = start().await;
-    node.add_operator(EDGES, Role::Edge, &[]).await;
-    let request = bearing(FollowRequest { region: "a".to_owned(), ..Default::default() }, EDGES);
-    let mut stream = RelayServiceClient::new(node.channel()).follow(request).await.unwrap().into_inner();
-    let rows = next(&mut stream).await.unwrap().rows.into_iter().map(|row| RowKey::decode(&row.key).unwrap());
-    let keys: Vec<_> = rows.filter(|key| matches!(key, RowKey::Key(_) | RowKey::BoundKey(_))).collect();
-    assert_eq!(keys, [RowKey::Key(KeyHash::of(KEY))]);
-    node.stop().await;
-}
-
-#[tokio::test]
 async fn change_reports_pulled_objects_empty_targets_and_reached_keys() {
     let node = Node::start().await;
     let rules = |warnings: Vec<Finding>| {

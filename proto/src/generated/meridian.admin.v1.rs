@@ -19,7 +19,7 @@ pub struct Environment {
     pub version: u64,
     #[prost(enumeration = "super::super::config::v1::Format", tag = "4")]
     pub format: i32,
-    /// Hex SHA-256 of the newest document. Empty before the first publish, and from older nodes.
+    /// Hex SHA-256 of the newest document. Empty before the first publish.
     #[prost(string, tag = "5")]
     pub digest: ::prost::alloc::string::String,
 }
@@ -1394,7 +1394,7 @@ pub struct ClusterStatusResponse {
     pub problems: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "5")]
     pub placement: ::core::option::Option<Placement>,
-    /// All checks, the most urgent first, including host checks and passed ones. Empty from older nodes.
+    /// All checks, the most urgent first, including host checks and passed ones.
     #[prost(message, repeated, tag = "6")]
     pub diagnoses: ::prost::alloc::vec::Vec<Diagnosis>,
 }
@@ -2392,7 +2392,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "CreateKey"));
             self.inner.unary(req, path, codec).await
         }
-        /// Creates a key that reads only the payload of its targets. An older leader answers UNIMPLEMENTED.
+        /// Creates a key that reads only the payload of its targets.
         pub async fn create_bound_key(
             &mut self,
             request: impl tonic::IntoRequest<super::CreateBoundKeyRequest>,
@@ -3629,7 +3629,7 @@ pub mod admin_service_server {
             tonic::Response<super::CreateKeyResponse>,
             tonic::Status,
         >;
-        /// Creates a key that reads only the payload of its targets. An older leader answers UNIMPLEMENTED.
+        /// Creates a key that reads only the payload of its targets.
         async fn create_bound_key(
             &self,
             request: tonic::Request<super::CreateBoundKeyRequest>,

@@ -108,7 +108,7 @@ pub struct Abort {
     #[prost(uint64, tag = "1")]
     pub version: u64,
     /// Set by checks and alerts. A rollout that only stops flags, or moves users toward their safe values, then goes on, and the
-    /// response has `ignored`. Revision 4. Without that in `needs`, an older leader aborts any rollout.
+    /// response has `ignored`. Revision 4.
     #[prost(bool, tag = "2")]
     pub unless_retreat: bool,
 }
@@ -230,7 +230,7 @@ pub struct Look {
     /// How long the look took. It has seen what the source had before it began.
     #[prost(uint64, tag = "3")]
     pub duration_ms: u64,
-    /// The mirror's pause between two looks. 0: no further look follows, or the mirror is older than 0.4.0.
+    /// The mirror's pause between two looks. 0: no further look follows.
     #[prost(uint64, tag = "4")]
     pub interval_ms: u64,
 }
@@ -513,7 +513,7 @@ pub struct HistoryRequest {
     /// With `object`: fills `before` and `after`, which takes a comparison for each entry.
     #[prost(bool, tag = "7")]
     pub with_words: bool,
-    /// Fills `descriptions`. A node that lacks the versions below `before_version` then catches up first. An older node ignores this.
+    /// Fills `descriptions`. A node that lacks the versions below `before_version` then catches up first.
     #[prost(bool, tag = "8")]
     pub with_descriptions: bool,
 }
@@ -1044,7 +1044,6 @@ pub struct DescribeClusterResponse {
     /// too old to check any.
     #[prost(uint32, optional, tag = "7")]
     pub unchecked_environment_count: ::core::option::Option<u32>,
-    /// Absent if the node is older than 0.4.0.
     #[prost(message, optional, tag = "8")]
     pub traffic: ::core::option::Option<Traffic>,
 }
@@ -1117,13 +1116,13 @@ pub struct Edge {
     pub region: ::prost::alloc::string::String,
     #[prost(uint64, tag = "3")]
     pub streams: u64,
-    /// As of its last report. 0 for an older edge.
+    /// As of its last report.
     #[prost(uint64, tag = "4")]
     pub uptime_ms: u64,
     /// The time since its last report. Absent while it reports.
     #[prost(uint64, optional, tag = "5")]
     pub silent_ms: ::core::option::Option<u64>,
-    /// It reports, but may lack changes. An edge before 0.4.0 does not tell.
+    /// It reports, but may lack changes.
     #[prost(bool, tag = "6")]
     pub is_stale: bool,
     /// As in `Freshness.staleness_ms`, at its last report.
@@ -1226,10 +1225,10 @@ pub struct DescribeRolloutsResponse {
     /// If the request names a version: clients lack it because they reject the running rollout.
     #[prost(bool, tag = "5")]
     pub is_rollout_rejected: bool,
-    /// One for each of `results`. Nodes before 0.3.0 send none.
+    /// One for each of `results`.
     #[prost(enumeration = "StageVerdict", repeated, tag = "6")]
     pub verdicts: ::prost::alloc::vec::Vec<i32>,
-    /// If the request names a version. Nodes before 0.5.0 send none.
+    /// If the request names a version.
     #[prost(message, optional, tag = "7")]
     pub progress: ::core::option::Option<ProgressAdditions>,
 }
@@ -1255,7 +1254,7 @@ pub struct ProgressAdditions {
     /// `clients` may lack those of a member or an edge that has lately fallen silent, is denied, or was lost before a restore.
     #[prost(bool, tag = "6")]
     pub has_silent_node: bool,
-    /// The clients that reject the version. Nodes before 0.6.0 send neither this field nor the later ones.
+    /// The clients that reject the version.
     #[prost(uint64, tag = "7")]
     pub rejecting_clients: u64,
     /// The version has no rollout, and so many clients reject it that a rollout would be reverted.
@@ -2659,7 +2658,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call keeps the additions which a policy has, and warns.
+        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call refuses to replace a policy which has any.
         pub async fn set_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::SetPolicyRequest>,
@@ -3201,7 +3200,7 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call keeps the additions which a policy has, and warns.
+        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call refuses to replace a policy which has any.
         async fn set_policy(
             &self,
             request: tonic::Request<super::SetPolicyRequest>,

@@ -1666,7 +1666,6 @@ pub struct IdentifyResponse {
     /// Absent unless one of its edges knows only an older state version than its own program.
     #[prost(message, optional, tag = "10")]
     pub oldest_edge: ::core::option::Option<EdgeVersion>,
-    /// Absent before release 0.2.0.
     #[prost(message, optional, tag = "11")]
     pub settings: ::core::option::Option<SharedSettings>,
     /// Absent unless `meridian recover` of 0.5.0 or later has rewritten this node.
@@ -1900,13 +1899,13 @@ pub struct AppendResponse {
 pub mod append_response {
     #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Result {
-        /// Everything sent is stored. Before release 0.4.0, only a stream names the last id.
+        /// Everything sent is stored.
         #[prost(message, tag = "1")]
         Stored(super::Stored),
         /// Stored up to here only.
         #[prost(message, tag = "2")]
         Partial(super::LogId),
-        /// The log does not hold the entry before the first one sent. Before release 0.4.0, only a stream names that id.
+        /// The log does not hold the entry before the first one sent.
         #[prost(message, tag = "3")]
         Conflict(super::Conflict),
         #[prost(message, tag = "4")]
@@ -1922,7 +1921,7 @@ pub struct Stored {
 pub struct Conflict {
     #[prost(message, optional, tag = "1")]
     pub prev: ::core::option::Option<LogId>,
-    /// Absent before release 0.4.0. The leader then finds the last common entry by binary search.
+    /// If it is absent, the leader finds the last common entry by binary search.
     #[prost(message, optional, tag = "2")]
     pub hint: ::core::option::Option<ConflictHint>,
 }
@@ -2058,22 +2057,22 @@ pub struct StatusResponse {
     /// The duration of its last sync of the log, or of a pending one that takes longer.
     #[prost(uint64, tag = "32")]
     pub sync_ms: u64,
-    /// The whole validity of each certificate in `vitals`, by its setting. An older node sends none.
+    /// The whole validity of each certificate in `vitals`, by its setting.
     #[prost(map = "string, uint64", tag = "50")]
     pub certificate_lives_ms: ::std::collections::HashMap<
         ::prost::alloc::string::String,
         u64,
     >,
-    /// The peers that have answered it in the last two seconds. Nodes before 0.4.0 send none.
+    /// The peers that have answered it in the last two seconds.
     #[prost(uint64, repeated, tag = "60")]
     pub reached: ::prost::alloc::vec::Vec<u64>,
-    /// On a leader since 0.4.0: the members that it replicates to.
+    /// On a leader: the members that it replicates to.
     #[prost(uint64, repeated, tag = "61")]
     pub followers: ::prost::alloc::vec::Vec<u64>,
-    /// Absent before 0.4.0, and until the node has measured its disk.
+    /// Absent until the node has measured its disk.
     #[prost(message, optional, tag = "62")]
     pub spare_room: ::core::option::Option<SpareRoom>,
-    /// For how long its padded calls to each voter have failed. Nodes before 0.5.0 send none of these three fields.
+    /// For how long its padded calls to each voter have failed.
     #[prost(map = "uint64, uint64", tag = "70")]
     pub failing_probes_ms: ::std::collections::HashMap<u64, u64>,
     #[prost(enumeration = "Stall", tag = "71")]
@@ -2081,22 +2080,21 @@ pub struct StatusResponse {
     /// It avoids the lead, because it has lately stepped down without progress.
     #[prost(bool, tag = "72")]
     pub is_backing_off: bool,
-    /// Whether it could open a TCP connection to the public gRPC port of each voter that it has tried. Empty before 0.6.0.
+    /// Whether it could open a TCP connection to the public gRPC port of each voter that it has tried.
     #[prost(map = "uint64, bool", tag = "73")]
     pub public_ports: ::std::collections::HashMap<u64, bool>,
-    /// Nodes before 0.5.0 send neither of these.
     #[prost(message, repeated, tag = "80")]
     pub rivals: ::prost::alloc::vec::Vec<Rival>,
     /// The voters that it has found, as the leader and in the last day, to lack entries which they had acknowledged.
     #[prost(uint64, repeated, tag = "81")]
     pub reverted_voters: ::prost::alloc::vec::Vec<u64>,
-    /// The authorities that it trusts, in the order of their files. Empty without TLS, and before 0.5.0.
+    /// The authorities that it trusts, in the order of their files. Empty without TLS.
     #[prost(message, repeated, tag = "95")]
     pub authorities: ::prost::alloc::vec::Vec<TrustedAuthority>,
-    /// As in `IdentifyResponse`. Absent before 0.5.0.
+    /// As in `IdentifyResponse`.
     #[prost(message, optional, tag = "97")]
     pub oldest_edge: ::core::option::Option<EdgeVersion>,
-    /// The scheduled backups that have failed in a row while it leads. Nodes before 0.5.0 send none.
+    /// The scheduled backups that have failed in a row while it leads.
     #[prost(uint64, tag = "110")]
     pub failed_backups: u64,
 }
@@ -2151,9 +2149,6 @@ pub struct ActivityRequest {
     /// Include the project's served versions.
     #[prost(bool, tag = "5")]
     pub with_served: bool,
-    /// Include the most rejected clients of all projects. Since 0.4.0, `UptakeRequest.with_traffic` tells more.
-    #[prost(bool, tag = "6")]
-    pub with_refused: bool,
     /// Ids of keys and tokens, as big-endian numbers.
     #[prost(fixed64, repeated, tag = "7")]
     pub last_use_of: ::prost::alloc::vec::Vec<u64>,
@@ -2179,9 +2174,6 @@ pub struct ActivityResponse {
     /// By environment, a hundred at most.
     #[prost(message, repeated, tag = "6")]
     pub served: ::prost::alloc::vec::Vec<ServedVersion>,
-    /// Most refused first, ten at most.
-    #[prost(message, repeated, tag = "7")]
-    pub refused: ::prost::alloc::vec::Vec<RefusedOften>,
     /// One for each id in `last_use_of`; 0 without a recorded use.
     #[prost(uint64, repeated, tag = "8")]
     pub last_used_at_ms: ::prost::alloc::vec::Vec<u64>,
@@ -2196,29 +2188,6 @@ pub struct ServedVersion {
     /// 0: nothing.
     #[prost(uint64, tag = "2")]
     pub version: u64,
-}
-/// A client that a rate limit rejects often.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct RefusedOften {
-    /// Over the last seconds.
-    #[prost(double, tag = "4")]
-    pub per_second: f64,
-    /// A peer address, as `192.0.2.7` or `2001:db8::/64`; a project; or the id of an SDK key.
-    #[prost(oneof = "refused_often::Who", tags = "1, 2, 3")]
-    pub who: ::core::option::Option<refused_often::Who>,
-}
-/// Nested message and enum types in `RefusedOften`.
-pub mod refused_often {
-    /// A peer address, as `192.0.2.7` or `2001:db8::/64`; a project; or the id of an SDK key.
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Who {
-        #[prost(string, tag = "1")]
-        Peer(::prost::alloc::string::String),
-        #[prost(string, tag = "2")]
-        Project(::prost::alloc::string::String),
-        #[prost(string, tag = "3")]
-        Key(::prost::alloc::string::String),
-    }
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ActivityCounts {
@@ -2381,7 +2350,7 @@ pub struct RolloutHold {
     pub reason: ::prost::alloc::string::String,
     #[prost(uint64, tag = "5")]
     pub held_ms: u64,
-    /// `reason` without the commands that abort or advance. Leaders before 0.3.0 leave it empty.
+    /// `reason` without the commands that abort or advance.
     #[prost(string, tag = "6")]
     pub fact: ::prost::alloc::string::String,
 }

@@ -119,7 +119,7 @@ pub struct ReportUptakeRequest {
     /// Those that changed since the last report.
     #[prost(message, repeated, tag = "2")]
     pub names: ::prost::alloc::vec::Vec<NameUse>,
-    /// Only in the last report of an edge that stops in order, from 0.5.0 on: its rosters, as its roster file encodes them.
+    /// Only in the last report of an edge that stops in order: its rosters, as its roster file encodes them.
     #[prost(bytes = "bytes", tag = "3")]
     pub rosters: ::prost::bytes::Bytes,
 }
@@ -138,7 +138,7 @@ pub struct UptakeQuestion {
     pub environment: ::prost::alloc::string::String,
     #[prost(uint64, tag = "2")]
     pub version: u64,
-    /// Present while the version is rolled out. An older leader leaves it out.
+    /// Present while the version is rolled out.
     #[prost(message, optional, tag = "3")]
     pub trial: ::core::option::Option<TrialQuestion>,
 }
@@ -169,7 +169,7 @@ pub struct NodeUptake {
     pub streams: u64,
     #[prost(message, repeated, tag = "4")]
     pub versions: ::prost::alloc::vec::Vec<VersionUptake>,
-    /// Random, and new after each start. 0: the node is too old to answer a `TrialQuestion`.
+    /// Random, and new after each start.
     #[prost(fixed64, tag = "8")]
     pub boot: u64,
     #[prost(uint64, tag = "9")]
@@ -180,18 +180,18 @@ pub struct NodeUptake {
     /// The last report of an edge that stops in order.
     #[prost(bool, tag = "11")]
     pub has_stopped: bool,
-    /// An edge that is not current, and its staleness if it knows that. Edges before 0.4.0 send neither.
+    /// An edge that is not current, and its staleness if it knows that.
     #[prost(bool, tag = "12")]
     pub is_stale: bool,
     #[prost(uint64, optional, tag = "13")]
     pub staleness_ms: ::core::option::Option<u64>,
-    /// Absent before 0.4.0, and in the report of an edge whose upstream is older or has no room for it.
+    /// Absent in the report of an edge whose upstream has no room for it.
     #[prost(message, optional, tag = "14")]
     pub traffic: ::core::option::Option<NodeTraffic>,
     /// The environments without a rollout whose clients reject the served version.
     #[prost(message, repeated, tag = "15")]
     pub rejections: ::prost::alloc::vec::Vec<Rejection>,
-    /// Absent before 0.5.0, and unless rosters were asked for.
+    /// Absent unless rosters were asked for.
     #[prost(message, repeated, tag = "16")]
     pub denials: ::prost::alloc::vec::Vec<Denial>,
     /// The other fields describe an edge, and its upstream sets them.
@@ -265,33 +265,16 @@ pub struct VersionUptake {
     pub clients: u32,
     #[prost(uint32, tag = "4")]
     pub updated: u32,
-    /// Fields 5 to 9 and 11 are for older leaders.
-    /// Whether any stream got the version, even one that has ended.
-    #[prost(bool, tag = "5")]
-    pub delivered: bool,
-    /// The time since a stream was last open. Absent: none was.
-    #[prost(uint64, optional, tag = "6")]
-    pub idle_ms: ::core::option::Option<u64>,
-    /// Clients that the node asks for reports and that do not reject the version, and those that have applied it.
-    #[prost(uint32, tag = "7")]
-    pub reporters: u32,
-    #[prost(uint32, tag = "8")]
-    pub applied: u32,
-    /// The ids of the clients that reject the version.
-    #[prost(fixed64, repeated, tag = "9")]
-    pub rejected_by: ::prost::alloc::vec::Vec<u64>,
     /// A sample, with rejections first.
     #[prost(message, repeated, tag = "10")]
     pub laggards: ::prost::alloc::vec::Vec<LaggingClient>,
-    #[prost(message, repeated, tag = "11")]
-    pub streams: ::prost::alloc::vec::Vec<StreamCounts>,
     /// Absent if the node does not know that rollout.
     #[prost(message, optional, tag = "12")]
     pub trial: ::core::option::Option<TrialCounts>,
-    /// Absent before 0.5.0, and unless it was asked for.
+    /// Absent unless it was asked for.
     #[prost(message, optional, tag = "13")]
     pub roster: ::core::option::Option<Roster>,
-    /// One for each key that has clients. Absent before 0.6.0, and unless the roster was asked for.
+    /// One for each key that has clients. Absent unless the roster was asked for.
     #[prost(message, repeated, tag = "14")]
     pub reports: ::prost::alloc::vec::Vec<KeyReports>,
 }
@@ -631,25 +614,6 @@ pub struct LaggingClient {
     /// As in `Sighting`.
     #[prost(fixed64, tag = "8")]
     pub name: u64,
-}
-/// The streams that clients opened with one SDK key on one version. Only older leaders read this.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StreamCounts {
-    #[prost(fixed64, tag = "1")]
-    pub key: u64,
-    #[prost(uint64, tag = "2")]
-    pub version: u64,
-    #[prost(uint32, tag = "3")]
-    pub opened: u32,
-    /// Those that the client ended within 10 seconds.
-    #[prost(uint32, tag = "4")]
-    pub ended_early: u32,
-    /// Those that ended as early, but probably because of the network.
-    #[prost(uint32, tag = "5")]
-    pub interrupted: u32,
-    /// Such interruptions go on, and are unusual for this key.
-    #[prost(bool, tag = "6")]
-    pub flapping: bool,
 }
 /// An object for which Statsig SDKs asked.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1263,7 +1227,7 @@ pub struct ReportClientsRequest {
     /// The agent's clock, which counts milliseconds from its start.
     #[prost(uint64, tag = "4")]
     pub now_ms: u64,
-    /// The version that the agent serves. Absent before 0.5.0.
+    /// The version that the agent serves.
     #[prost(uint64, optional, tag = "5")]
     pub serves: ::core::option::Option<u64>,
     /// It has clients that are not in `open`, because they are missing, too many, or agents.
@@ -1310,7 +1274,7 @@ pub struct LocalStream {
     pub began_ms: u64,
     #[prost(uint64, tag = "12")]
     pub ended_ms: u64,
-    /// It has confirmed the version. Agents before 0.5.0 do not tell.
+    /// It has confirmed the version.
     #[prost(bool, tag = "13")]
     pub has_reported: bool,
     /// Its newest document is still on its way.
@@ -1343,7 +1307,7 @@ pub struct SendEventsRequest {
     /// The agent's client has shown a public key, so its events count for no guard and no check.
     #[prost(bool, tag = "4")]
     pub is_of_public_key: bool,
-    /// `project/environment` for which the agent took the events. Agents before 0.5.0 send none.
+    /// `project/environment` for which the agent took the events.
     #[prost(string, optional, tag = "5")]
     pub environment: ::core::option::Option<::prost::alloc::string::String>,
 }
@@ -1468,7 +1432,7 @@ pub mod agent_service_client {
             self.inner.server_streaming(req, path, codec).await
         }
         /// As `Follow`. The agent's `Prove` and `ReportClients` travel on this stream, because a proxy may choose another node
-        /// for each call. Nodes before 0.5.0 lack it.
+        /// for each call.
         pub async fn attach(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::AgentCall>,
@@ -1604,7 +1568,7 @@ pub mod agent_service_server {
             + std::marker::Send
             + 'static;
         /// As `Follow`. The agent's `Prove` and `ReportClients` travel on this stream, because a proxy may choose another node
-        /// for each call. Nodes before 0.5.0 lack it.
+        /// for each call.
         async fn attach(
             &self,
             request: tonic::Request<tonic::Streaming<super::AgentCall>>,

@@ -52,7 +52,7 @@ impl Links {
         self.failing_since.iter().map(|(node, since)| (*node, millis(since.elapsed())))
     }
 
-    /// Only a reported failure counts against a voter, so a voter of an older release is eligible.
+    /// Only a reported failure counts against a voter.
     pub(super) fn eligibility(&self, node: u64) -> Eligibility {
         if self.voters.contains(&node) && !self.has_majority(node, |other| self.passes(node, other)) {
             Eligibility::Blocked

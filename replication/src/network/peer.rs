@@ -35,7 +35,7 @@ use crate::failpoint::planted;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::timing::Timing;
 use crate::types::{Member, TypeConfig, Vote};
-use crate::wire::{MalformedError, Wire, heartbeat_result};
+use crate::wire::{MalformedError, Wire};
 
 pub(crate) type Client = PeerServiceClient<InterceptedService<Channel, IdentityInterceptor>>;
 
@@ -276,9 +276,8 @@ impl RaftNetworkV2<TypeConfig> for Peer {
         _option: RPCOption,
     ) -> Result<AppendResult<TypeConfig>, RpcError> {
         let mut client = self.link.connections.lock().control.clone();
-        let prev_log_id = request.prev_log_id;
         let answer = within(self.lease, client.append(request.into_message())).await?;
-        let result = heartbeat_result(answer, prev_log_id).map_err(malformed)?;
+        let result = AppendResult::from_message(answer).map_err(malformed)?;
         // A heartbeat names an entry that the follower has acknowledged.
         if let Err(AppendError::Conflict { log_id, .. }) = &result {
             self.link.reversions.note(log_id.index);

@@ -107,16 +107,6 @@ fn raft_types_round_trip() {
 }
 
 #[test]
-fn heartbeat_answers_of_0_3_0_get_the_log_id_of_the_request() {
-    let result = |bytes: &[u8], prev| heartbeat_result(proto::AppendResponse::decode(bytes).unwrap(), prev);
-    let prev = Some(id(1, 3));
-    assert_eq!(result(b"\x0a\x00", prev), Ok(Ok(prev)));
-    assert_eq!(result(b"\x12\x00", None), Ok(Ok(None)));
-    assert_eq!(result(b"\x1a\x00", prev), Ok(conflict(None)));
-    assert!(result(b"\x1a\x00", None).is_err(), "openraft panics on a conflict before the first entry");
-}
-
-#[test]
 fn command_decodes_without_copy() {
     let received = Bytes::from(command(id(1, 1), &[9; 1000]).into_message().encode_to_vec());
     let entry = Entry::from_message(proto::Entry::decode(received.clone()).unwrap()).unwrap();

@@ -29,7 +29,7 @@ pub(super) async fn get_last_use(
     let mut merged = GetLastUseResponse::default();
     for (node, activity) in caller.handle().activity(|_| query.clone()).await {
         let times = activity.unwrap_or_default().last_used_at_ms;
-        // A node of an older release responds without times.
+        // A node that has not restored its times responds without them.
         if times.len() != ids.len() {
             merged.missing_nodes.push(node);
         }

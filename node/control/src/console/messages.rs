@@ -1,17 +1,15 @@
 //! The JSON messages of the console, filtered by the operator's permissions.
 
 use std::cmp::Reverse;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views;
-use meridian_model::{EnvironmentRef, Name, QuotaTarget, Role};
+use meridian_model::{EnvironmentRef, Name, Role};
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::rollout::State;
 use meridian_proto::admin::{Diagnosis, ListRolloutsRequest, Rollout, TailEventsResponse};
-use meridian_proto::raft::refused_often::Who;
-use meridian_proto::raft::{RefusedOften, ServedVersion};
-use meridian_ratelimit::Quota;
+use meridian_proto::raft::ServedVersion;
 use meridian_serve::events::peer_activity::MAX_ENVIRONMENTS;
 use meridian_serve::now_ms;
 use serde_json::{Value, json};
@@ -122,7 +120,6 @@ pub(super) fn cluster_json(caller: &Caller, cluster: &Cluster) -> Value {
         "diagnoses": views::Diagnoses::from(Vec::from_iter(diagnoses)).diagnoses,
         "traffic": traffic,
         "traffic_note": traffic.refusals().map(|refusals| refusals.to_string()),
-        "refused": rejections_json(caller, &cluster.refused),
     })
 }
 
@@ -130,56 +127,6 @@ pub(super) fn cluster_json(caller: &Caller, cluster: &Cluster) -> Value {
 fn as_own_view(diagnosis: &Diagnosis) -> Diagnosis {
     let seen = diagnosis.seen.replacen(meridian_client::Error::QUORUM_LOST, "as this node sees it, ", 1);
     Diagnosis { seen, ..diagnosis.clone() }
-}
-
-/// The most rejected clients, summed over the members before 0.4.0.
-fn rejections_json(caller: &Caller, refused: &[(u64, RefusedOften)]) -> Vec<Value> {
-    let mut together: Vec<(&Who, f64, BTreeSet<u64>)> = Vec::new();
-    for (node, refused) in refused {
-        let Some(who) = &refused.who else { continue };
-        match together.iter_mut().find(|(known, ..)| *known == who) {
-            Some((_, per_second, nodes)) => {
-                *per_second += refused.per_second;
-                nodes.insert(*node);
-            }
-            None => together.push((who, refused.per_second, BTreeSet::from([*node]))),
-        }
-    }
-    together.sort_by(|(_, a, _), (_, b, _)| b.total_cmp(a));
-    let data = together.into_iter().filter_map(|(who, per_second, nodes)| {
-        let (kind, name, allowed) = limited(caller, who)?;
-        Some(json!({
-            "kind": kind, "name": name, "nodes": nodes,
-            "refused_per_second": per_second, "allowed_per_second": allowed,
-        }))
-    });
-    data.collect()
-}
-
-/// Returns a client's kind, name and quota per node, or `None` if the operator may not see it.
-fn limited(caller: &Caller, who: &Who) -> Option<(&'static str, String, Option<f64>)> {
-    let common = caller.access().admission.config();
-    let rate = |quota: Option<Quota>| quota.map(|quota| quota.rate_per_s());
-    let view = caller.handle().catalog().view();
-    let own = |target| view.directory.quota(&target).map(|quota| quota.requests_per_second());
-    match who {
-        Who::Peer(address) => {
-            let data = ("address", address.clone(), rate(common.peer));
-            caller.operator.reads_whole_cluster().then_some(data)
-        }
-        Who::Project(name) => {
-            let project: Name = name.parse().ok()?;
-            let is_seen = caller.sees(&project);
-            let allowed = own(QuotaTarget::Project(project)).or(rate(common.project));
-            is_seen.then(|| ("project", name.clone(), allowed))
-        }
-        Who::Key(id) => {
-            let id = id.parse().ok()?;
-            let at = &view.directory.key_by_id(id)?.environment;
-            let allowed = own(QuotaTarget::Key(id)).or(rate(common.key));
-            caller.sees_environment(at).then(|| ("key", format!("{id} of {at}"), allowed))
-        }
-    }
 }
 
 pub(super) fn events(message: TailEventsResponse) -> Option<Message> {

@@ -46,8 +46,10 @@ impl Survey {
         let clients = |title: &str, missing: &[&Missing]| {
             some_of(missing, |client| self.missing_text(client)).map(|names| format!("{title}: {names}"))
         };
-        let nodes = |title: &str, applies: fn(Option<&Roster>) -> bool| {
-            let nodes = Vec::from_iter(answers.iter().filter(|(_, counts)| applies(counts.roster.as_ref())));
+        let nodes = |title: &str, applies: fn(&Roster) -> bool| {
+            let nodes = Vec::from_iter(
+                answers.iter().filter(|(_, counts)| counts.roster.as_ref().is_some_and(applies)),
+            );
             some_of(&nodes, |(node, _)| node.name()).map(|names| format!("{title} {names}"))
         };
         let doubts = [
@@ -55,13 +57,10 @@ impl Survey {
             clients("missing", &awaited),
             clients("not counted", &others),
             nodes("the client registry has overflowed on", |roster| {
-                roster.is_some_and(|it| it.has_overflowed || it.is_crowded)
+                roster.has_overflowed || roster.is_crowded
             }),
-            nodes("an older program does not track missing clients on", |roster| roster.is_none()),
-            nodes("some clients may be unknown after the recent start of", |roster| {
-                roster.is_some_and(|it| it.has_forgotten)
-            })
-            .filter(|_| self.return_ms == 0),
+            nodes("some clients may be unknown after the recent start of", |roster| roster.has_forgotten)
+                .filter(|_| self.return_ms == 0),
             (self.return_ms > 0).then(|| {
                 let time = duration_text(self.return_ms.div_ceil(60_000) * 60);
                 format!(

@@ -202,16 +202,15 @@ impl Evidence<'_> {
         if [Signal::CrashLoop, Signal::Rejected].iter().all(|signal| self.mode(*signal) != GuardMode::On) {
             return None;
         }
-        current.iter().filter(|(node, _)| !node.is_drained).find_map(|&(node, counts)| {
-            let problem = if node.edge.is_none() && node.is_older() {
-                "runs an older Meridian, whose counts cannot show that clients live; upgrade it"
-            } else if counts?.trial.as_ref()?.is_truncated {
-                "has more keys in running rollouts than fit into its answer; wait for other rollouts to end"
-            } else {
-                return None;
-            };
-            Some(format!("{} in {} {problem}", node.name(), node.region))
-        })
+        let (node, _) = current.iter().find(|(node, counts)| {
+            let trial = counts.and_then(|counts| counts.trial.as_ref());
+            !node.is_drained && trial.is_some_and(|trial| trial.is_truncated)
+        })?;
+        Some(format!(
+            "{} in {} has more keys in running rollouts than fit into its answer; wait for other rollouts to end",
+            node.name(),
+            node.region
+        ))
     }
 
     /// A canary stage exists only to test, so it does not end without a survivor.
@@ -301,9 +300,9 @@ impl Evidence<'_> {
 /// Why the nodes that have to answer for a region do not show what it does.
 fn region_silence(region: &Name, nodes: &[NodeCounts<'_>], rollout: &Rollout) -> Option<String> {
     let version = rollout.newest;
-    let serves = |&(node, counts): &NodeCounts<'_>| {
+    let serves = |&(_, counts): &NodeCounts<'_>| {
         counts.is_some_and(|it| match rollout.is_canary_stage() {
-            true => it.trial.is_some() || node.is_older(),
+            true => it.trial.is_some(),
             false => it.serves >= version,
         })
     };

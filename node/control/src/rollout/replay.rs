@@ -156,9 +156,7 @@ impl World {
                     is_reconnect: connection.is_reconnect,
                     ..ClientId::default()
                 };
-                let version = self.delivery(connection).version;
-                let stream =
-                    self.nodes[connection.node].0.open(self.counted(connection.key), None, id, version);
+                let stream = self.nodes[connection.node].0.open(self.counted(connection.key), None, id);
                 self.push(connection, &stream);
                 self.streams.insert(number, stream);
             }

@@ -128,11 +128,6 @@ impl Node {
         }
     }
 
-    /// Whether it answers, but is too old to count for the rule.
-    pub(super) fn is_older(&self) -> bool {
-        self.silent_ms.is_none() && self.boot == 0
-    }
-
     pub(super) fn name(&self) -> String {
         self.edge.as_ref().map_or_else(|| format!("node {}", self.id), |address| format!("edge {address}"))
     }
@@ -156,8 +151,7 @@ impl Node {
             (Some(traffic), None, _) => Ok(traffic),
             (_, Some(_), None) => missing("does not answer"),
             (_, Some(ms), Some(_)) => missing(&format!("has not reported for {}", duration_text(ms / 1_000))),
-            (None, None, None) => missing("is older than 0.4.0"),
-            (None, None, Some(_)) => missing("does not report its traffic"),
+            (None, None, _) => missing("does not report its traffic"),
         };
         TrafficReport { name: self.name(), traffic }
     }
@@ -278,12 +272,6 @@ impl Survey {
     /// The reports of the members, and of the edges that [`Self::edges`] lists.
     pub(crate) fn traffic(&self, is_visible: impl Fn(&str) -> bool) -> Vec<TrafficReport<'_>> {
         self.nodes.iter().filter(|node| node.is_visible(&is_visible)).map(Node::traffic_report).collect()
-    }
-
-    /// Whether a member answers [`Self::of_traffic`] without its traffic, because it is older than 0.4.0.
-    pub(crate) fn lacks_traffic_of(&self, node_id: u64) -> bool {
-        let mut members = self.nodes.iter().filter(|node| node.edge.is_none() && node.id == node_id);
-        members.any(|node| node.silent_ms.is_none() && node.traffic.is_none())
     }
 
     /// Each edge that serves this environment, by name. The survey must have asked about this version.

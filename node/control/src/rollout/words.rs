@@ -193,11 +193,8 @@ impl Words<'_> {
         }
         let keys =
             groups.iter().filter(|it| it.lives == Verdict::Untested || has_unnamed_pollers(&it.counts));
-        let keys = keys
+        let mut untested = keys
             .map(|it| format!("key {} in {}{}", survey.key_name(it.key), it.region, blind_spot(&it.counts)));
-        let mut nodes = survey.of_stage(at, rollout, rollout.stage());
-        nodes.retain(|(node, counts)| node.is_older() && counts.is_some_and(|counts| counts.clients > 0));
-        let mut untested = keys.chain(nodes.iter().map(|(node, _)| format!("the older {}", node.name())));
         match (untested.next(), untested.count()) {
             (None, _) => text,
             (Some(first), 0) => format!("{text}; untested: {first}"),

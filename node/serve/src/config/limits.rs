@@ -68,7 +68,7 @@ const CLIENTS: u64 = 50_000;
 /// The peak of a TLS connection with a stream.
 const CONNECTION_BYTES: u64 = 45_000;
 
-/// The default of connections up to 0.3.0, so that an upgrade takes none away.
+/// The default on a machine with little memory.
 const MIN_DEFAULT_CONNECTIONS: u64 = 20_000;
 
 /// With less, clients would reconnect constantly.

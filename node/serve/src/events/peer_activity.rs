@@ -1,4 +1,4 @@
-//! Responds to other nodes' queries about events, served versions, rejections and the use of credentials.
+//! Responds to other nodes' queries about events, served versions and the use of credentials.
 
 use std::sync::Arc;
 
@@ -9,10 +9,8 @@ use meridian_replication::reads::catalog::View;
 use meridian_replication::{Catalog, Handle};
 use tokio::runtime;
 
-use crate::admission::Admission;
 use crate::auth::LastUse;
 use crate::events::Events;
-use crate::traffic::{MAX_KEYS_OF_MEMBER, refused_most};
 
 /// Bounds the environments of a project that the console shows.
 pub const MAX_ENVIRONMENTS: usize = 100;
@@ -20,17 +18,16 @@ pub const MAX_ENVIRONMENTS: usize = 100;
 #[derive(Clone)]
 struct ActivityResponder {
     events: Events,
-    admission: Admission,
     last_use: LastUse,
     catalog: Arc<Catalog>,
 }
 
 /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
-pub fn respond_to_peers(handle: &Handle, events: Events, admission: Admission, last_use: LastUse) {
+pub fn respond_to_peers(handle: &Handle, events: Events, last_use: LastUse) {
     let runtime = runtime::Handle::current();
     events.0.catalog.get_or_init(|| handle.catalog().clone());
     // Holding the handle would make a reference cycle.
-    let responder = ActivityResponder { events, admission, last_use, catalog: handle.catalog().clone() };
+    let responder = ActivityResponder { events, last_use, catalog: handle.catalog().clone() };
     handle.on_activity(Box::new(move |request| {
         let responder = responder.clone();
         let answer = runtime.spawn(async move { responder.answer(&request) });
@@ -43,8 +40,6 @@ impl ActivityResponder {
     fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
         let project = request.project.parse().ok().filter(|_| request.with_served);
         let served = project.map(|project| served(&self.catalog.view(), &project));
-        let refused =
-            request.with_refused.then(|| refused_most(self.admission.traffic().report(MAX_KEYS_OF_MEMBER)));
         let last_used = |id: &u64| self.last_use.get(KeyId(id.to_be_bytes())).unwrap_or(0);
         // An empty list tells the caller that this node's times are missing.
         let known = request.last_use_of.iter().filter(|_| self.last_use.is_restored());
@@ -53,7 +48,6 @@ impl ActivityResponder {
             streams: watched.map(|at| self.catalog.subscribers(&at) as u64),
             last_used_at_ms: known.map(last_used).collect(),
             served: served.unwrap_or_default(),
-            refused: refused.unwrap_or_default(),
             ..self.events.answer(request)
         }
     }

@@ -50,8 +50,7 @@ impl Upstream {
         Self { prover, without_place: Some(Arc::new(Cache::new(MAX_REMEMBERED))), is_served: None }
     }
 
-    /// An agent then keeps the spooled events of other environments. A node of 0.4.0 would take them for those of the
-    /// agent's present key.
+    /// An agent then keeps the spooled events of other environments, which its present key may not send.
     #[must_use]
     pub fn serving(self, is_served: impl Fn(&EnvironmentRef) -> bool + Send + Sync + 'static) -> Self {
         Self { is_served: Some(Arc::new(is_served)), ..self }

@@ -172,7 +172,7 @@ struct EdgeStream {
 
 impl EdgeStream {
     async fn next(&mut self) -> Result<FollowResponse, Status> {
-        let mut message = tokio::select! {
+        let message = tokio::select! {
             message = self.sender.next() => message.map_err(|error| sender_status(&error))?,
             end = self.stream_deadline.due() => return Err(AccessError::from(end).into()),
             () = sleep_until(self.ends) => return Err(AccessError::Aged.into()),
@@ -184,14 +184,6 @@ impl EdgeStream {
             return Err(Status::permission_denied("this operator token was revoked, or it expired"));
         }
         let is_unknown = |key: &[u8]| RowKey::state_version(key) > self.state_version;
-        // An older edge refuses such a credential, because it never got it, and goes on serving the others.
-        message.rows.retain(|row| {
-            !(is_unknown(&row.key)
-                && matches!(
-                    RowKey::decode(&row.key),
-                    Ok(RowKey::BoundKey(_) | RowKey::PublicKey(_) | RowKey::NarrowOperator(_))
-                ))
-        });
         let has_unknown_format = self.state_version < formats::STATE
             && message.documents.iter().cloned().map(wire::document_state_version).max()
                 > Some(self.state_version);

@@ -27,7 +27,7 @@ pub struct NodeFacts<'a> {
     /// Only the latency of voters matters.
     pub votes: bool,
     pub vitals: &'a Vitals,
-    /// By setting. A certificate of an older node counts as long-lived.
+    /// By setting.
     pub certificate_lives_ms: &'a HashMap<String, u64>,
 }
 

@@ -244,11 +244,8 @@ impl<F: Feed> Watch<F> {
         });
         let continued = self.renewal.as_ref().and_then(|renewal| clients.renew(renewal.renewer));
         self.tracked = continued.or_else(|| {
-            let served =
-                view.served_to(&reader.environment, self.access.kind_of(reader), reader.home.as_ref());
-            let version = served.map_or(0, |served| served.release.version);
             let client = ClientId { is_visitor: reader.home.is_some(), ..client };
-            Some(Arc::new(clients.open(key, address, client, version)))
+            Some(Arc::new(clients.open(key, address, client)))
         });
         self
     }

@@ -4,18 +4,12 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
 
-use meridian_model::KeyId;
-use meridian_proto::raft::RefusedOften;
-use meridian_proto::raft::refused_often::Who;
 use meridian_proto::relay::{AddressTraffic, KeyTraffic, NodeTraffic, RequestCounts};
 
 use super::window::{Counts, Credential, Window};
 use crate::millis;
 
 const MAX_ADDRESSES_OF_KEY: usize = 5;
-
-/// What `meridian.raft.v1.ActivityResponse.refused` promises.
-const MAX_REFUSED_MOST: usize = 10;
 
 /// A shorter time would turn the first request after a start into a high rate.
 const MIN_SPAN: Duration = Duration::from_secs(1);
@@ -71,25 +65,4 @@ impl From<Counts> for RequestCounts {
         let limit = limit.map(|limit| limit.as_str().to_owned()).unwrap_or_default();
         Self { admitted, refused, refused_streams, refused_light, limit }
     }
-}
-
-/// What the console of a node before 0.4.0 shows: the keys and addresses that limits refuse most.
-pub(crate) fn refused_most(traffic: NodeTraffic) -> Vec<RefusedOften> {
-    let mut refused = Vec::new();
-    let mut add = |who, counts: Option<RequestCounts>| {
-        if let Some(counts) = counts.filter(|counts| counts.refused > 0 && !counts.limit.is_empty()) {
-            let per_second = f64::from(counts.refused) * 1_000.0 / traffic.span_ms as f64;
-            refused.push(RefusedOften { who: Some(who), per_second });
-        }
-    };
-    for key in traffic.keys {
-        if key.environment.is_empty() {
-            key.addresses.into_iter().for_each(|it| add(Who::Peer(it.address), it.counts));
-        } else {
-            add(Who::Key(KeyId(key.key.to_be_bytes()).to_string()), key.counts);
-        }
-    }
-    refused.sort_by(|a, b| b.per_second.total_cmp(&a.per_second));
-    refused.truncate(MAX_REFUSED_MOST);
-    refused
 }

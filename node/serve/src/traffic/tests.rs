@@ -2,7 +2,6 @@
 
 use std::net::Ipv4Addr;
 
-use meridian_proto::raft::refused_often::Who;
 use meridian_proto::relay::{KeyTraffic, RequestCounts};
 
 use super::window::{MAX_ADDRESSES, MAX_KEYS};
@@ -92,16 +91,4 @@ fn log_pauses_until_a_light_client_is_refused() {
     assert_eq!([5, 10].map(&mut logs), [true, false]);
     traffic.refused(client(&shop, 1, 2), &refusal(Demand::Light));
     assert_eq!([15, 20, 314, 315].map(&mut logs), [true, false, false, true]);
-}
-
-#[test]
-fn older_console_gets_refused_keys_and_addresses() {
-    let traffic = Traffic::default();
-    let shop = environment("shop");
-    traffic.admitted(client(&shop, 2, 1));
-    traffic.denied(Peer::Unknown);
-    traffic.refused(client(&shop, 1, 1), &refusal(Demand::Heavy));
-    (0..2).for_each(|_| traffic.refused_without_key(Peer::V4([10, 0, 0, 7]), &refusal(Demand::Heavy)));
-    let refused = Vec::from_iter(refused_most(traffic.report(10)).into_iter().filter_map(|it| it.who));
-    assert_eq!(refused, [Who::Peer("10.0.0.7".into()), Who::Key("0100000000000000".into())]);
 }

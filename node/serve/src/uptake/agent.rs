@@ -109,11 +109,7 @@ impl TrackedAgent {
                 age_ms: ago(local.began_ms),
                 ..ClientId::default()
             };
-            Mirrored {
-                tracked: all.open_from(origin, counted, address, client, local.version),
-                version: 0,
-                permit,
-            }
+            Mirrored { tracked: all.open_from(origin, counted, address, client), version: 0, permit }
         };
         let open = &report.open[..report.open.len().min(MAX_LOCAL_CLIENTS)];
         let ended = &report.ended[..report.ended.len().min(MAX_LOCAL_CLIENTS)];
@@ -175,11 +171,9 @@ impl TrackedAgent {
     }
 
     fn ending(&self, now: u64) -> Ending {
-        // An agent before 0.5.0 repeats its report only while it has streams.
-        let repeats = self.record.serves.is_some() || self.record.streams > 0;
         if self.cut_at.is_some_and(|at| now < at + CUT_MS) {
             Ending::SentAway
-        } else if self.is_lost || repeats && self.record.heard_at.is_some_and(|at| now >= at + SILENCE_MS) {
+        } else if self.is_lost || self.record.heard_at.is_some_and(|at| now >= at + SILENCE_MS) {
             Ending::Silent
         } else {
             Ending::Left

@@ -228,10 +228,9 @@ impl Clients {
         counted: Counted<'_>,
         address: Option<IpAddr>,
         client: ClientId,
-        version: Version,
     ) -> TrackedStream {
         self.end_denials_of(client.name, counted.at);
-        self.open_from(Origin::Direct { name: client.name }, counted, address, client, version)
+        self.open_from(Origin::Direct { name: client.name }, counted, address, client)
     }
 
     pub(super) fn open_from(
@@ -240,7 +239,6 @@ impl Clients {
         counted: Counted<'_>,
         address: Option<IpAddr>,
         ClientId { id, promises_reports, is_reconnect, is_visitor, age_ms, .. }: ClientId,
-        version: Version,
     ) -> TrackedStream {
         let key = self.key(counted);
         key.reporters.fetch_add(u32::from(id != 0), Relaxed);
@@ -252,10 +250,8 @@ impl Clients {
             ..ClientRecord::default()
         };
         let place = (id, self.next_serial());
-        let mut ledger = key.ledger.lock();
-        ledger.legacy.opened(version);
-        let stream = ledger.open(place, Stream::new(record, origin, Reporting::of(id, promises_reports)));
-        drop(ledger);
+        let stream = Stream::new(record, origin, Reporting::of(id, promises_reports));
+        let stream = key.ledger.lock().open(place, stream);
         self.streams.fetch_add(1, Relaxed);
         self.note_change();
         TrackedStream {
@@ -263,7 +259,6 @@ impl Clients {
             key,
             stream,
             place,
-            opened_on: version,
             is_ended_by_node: false,
             is_lost: false,
             ended_ms_ago: 0,
@@ -477,7 +472,6 @@ impl Clients {
         for (id, key) in self.index.read().environments.get(at).iter().flat_map(|it| &it.keys) {
             let ledger = key.ledger.lock();
             let now = self.uptime_ms();
-            ledger.legacy.add_key(&mut sum, *id, version, now);
             progress::add_key(&mut sum, &ledger, *id, version, now);
         }
         sum

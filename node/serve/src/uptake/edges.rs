@@ -115,7 +115,7 @@ impl Edges {
         for UptakeQuestion { environment, version, trial } in questions {
             let question = (environment.clone(), *version);
             if self.questions.len() < MAX_QUESTIONS || self.questions.contains_key(&question) {
-                // An older member asks without the trial.
+                // A question without the trial must not end the counts for a rollout.
                 let known = self.questions.remove(&question).and_then(|(_, trial)| trial);
                 self.questions.insert(question, (Instant::now(), trial.clone().or(known)));
             }

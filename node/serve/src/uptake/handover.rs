@@ -98,7 +98,7 @@ mod tests {
 
     fn open(edge: &Arc<Clients>, environment: &str, secret: &str) -> TrackedStream {
         let counted = Counted { at: &parse(environment).unwrap(), id: id(secret), is_canary: false };
-        edge.open(counted, Some([192, 168, 100, 200].into()), ClientId::default(), 1)
+        edge.open(counted, Some([192, 168, 100, 200].into()), ClientId::default())
     }
 
     fn missing_keys(node: &Clients, environment: &str) -> Vec<u64> {

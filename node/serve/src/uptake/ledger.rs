@@ -11,7 +11,6 @@ use meridian_proto::relay::{Baseline, KeyCounts, TrialQuestion};
 use parking_lot::Mutex;
 
 use super::history::{History, ShortLives, WINDOW_MS};
-use super::legacy::Legacy;
 use super::poller::{Poll, Poller, Polling};
 use super::record::{AgentRecord, ClientRecord, Delivery, Exposure, Origin, Reporting, SUDDEN_MS, Stream};
 use super::roster::{Ended, Ending, Roster};
@@ -40,7 +39,6 @@ pub(super) struct Ledger {
     /// Each with its beginning. A push locks only the record of its own stream.
     pub(super) streams: BTreeMap<StreamId, (u64, Arc<Mutex<Stream>>)>,
     pub(super) pollers: BTreeMap<u64, Poller>,
-    pub(super) legacy: Legacy,
     /// By serial number.
     pub(super) agents: BTreeMap<u64, AgentRecord>,
     pub(super) roster: Roster,

@@ -8,7 +8,6 @@ use meridian_proto::relay::{Absence, KeyReports, KeyRoster, LaggingClient, Sight
 use prost::Message as _;
 
 use super::ledger::{Departed, Ledger};
-use super::legacy::Legacy;
 use super::poller::Polling;
 use super::record::{IGNORES_SERVED, Origin, Standing, Stream, UNKNOWN_VERSION};
 use super::roster::{REFUSED_MS, Refusal, SinceRefusal, Visit};
@@ -25,13 +24,13 @@ pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, versio
     let reports = KeyReports { key, ..KeyReports::default() };
     let mut count = Count { sum, listed, reports, ledger, version, now };
     // A client that has left counts only against a rollout, so that no wait ends before the guards have judged.
-    for Departed { id, stream, has_left, .. } in &ledger.departed {
+    for Departed { stream, has_left, .. } in &ledger.departed {
         if *has_left && stream.is_from_rollout && stream.record.sent == version {
-            count.add_stream(*id, stream, false);
+            count.add_stream(stream, false);
         }
     }
-    for ((id, _), (_, stream)) in &ledger.streams {
-        count.add_stream(*id, &stream.lock(), true);
+    for (_, stream) in ledger.streams.values() {
+        count.add_stream(&stream.lock(), true);
     }
     count.add_agents();
     count.add_pollers();
@@ -63,7 +62,7 @@ struct Count<'a> {
 }
 
 impl Count<'_> {
-    fn add_stream(&mut self, id: u64, stream: &Stream, is_open: bool) {
+    fn add_stream(&mut self, stream: &Stream, is_open: bool) {
         let Self { version, now, .. } = *self;
         // The stream of an agent moves with that agent.
         let visit = match stream.origin {
@@ -74,10 +73,12 @@ impl Count<'_> {
         let lags = standing == Standing::Lacks;
         let obstacle = stream.obstacle.as_deref().or(stream.ignores_served().then_some(IGNORES_SERVED));
         let unread = stream.is_unread.then_some("it does not read its stream");
-        Legacy::add_stream(self.sum, id, stream, version);
         if lags && stream.rejection(version).is_some() {
             self.reports.rejecting += 1;
-            self.reports.turned += u32::from(!stream.rejects_old_too);
+            if !stream.rejects_old_too {
+                self.reports.turned += 1;
+                self.keep_place_for_rejection();
+            }
         }
         self.add_client(visit, standing, || LaggingClient {
             unreported_ms: stream.owes_report.then(|| now.saturating_sub(stream.sent_at)),
@@ -166,19 +167,23 @@ impl Count<'_> {
         if let Some(roster) = &mut sum.roster {
             roster.reported += u32::from(standing == Standing::Reported);
         }
-        let rejecting = sum.laggards.iter().take_while(|laggard| laggard.rejected.is_some()).count();
-        let has_room =
-            sum.laggards.len() < MAX_LAGGARDS || rejecting < sum.rejected_by.len().min(MAX_LAGGARDS);
-        if standing == Standing::Lacks && has_room {
+        if standing == Standing::Lacks && sum.laggards.len() < MAX_LAGGARDS {
             let laggard = LaggingClient {
                 address: visit.address_text(),
                 key: self.listed.key,
                 name: visit.name,
                 ..laggard()
             };
+            let rejecting = sum.laggards.partition_point(|laggard| laggard.rejected.is_some());
             let rank = if laggard.rejected.is_some() { rejecting } else { sum.laggards.len() };
             sum.laggards.insert(rank, laggard);
-            sum.laggards.truncate(MAX_LAGGARDS);
+        }
+    }
+
+    /// Takes a client that only lags out of a full sample.
+    fn keep_place_for_rejection(&mut self) {
+        if self.sum.laggards.len() == MAX_LAGGARDS {
+            self.sum.laggards.pop_if(|last| last.rejected.is_none());
         }
     }
 

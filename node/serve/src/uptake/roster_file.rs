@@ -183,7 +183,7 @@ mod tests {
             || Keeper { path: path.clone(), clients: Arc::new(Clients::new(|| 0)), edges: Arc::default() };
         let at = &parse("shop/live").unwrap();
         let first = start();
-        let _open = first.clients.open(Counted { at, id: 7, is_canary: false }, None, ClientId::default(), 1);
+        let _open = first.clients.open(Counted { at, id: 7, is_canary: false }, None, ClientId::default());
         first.keep_saving(|_| false);
         let whole = fs::read(&path).unwrap();
         let old = seal(now_ms() - 2 * MISSING_MS, &first.clients.save().encode_to_vec());

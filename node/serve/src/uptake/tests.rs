@@ -25,7 +25,7 @@ async fn pass(seconds: u64) {
 impl Node {
     fn open(&self, id: u64, delivery: Delivery) -> TrackedStream {
         let key = Counted { at: &parse(SHOP).unwrap(), id: 7, is_canary: false };
-        let stream = self.0.open(key, None, ClientId { id, ..ClientId::default() }, delivery.version);
+        let stream = self.0.open(key, None, ClientId { id, ..ClientId::default() });
         stream.sent(delivery, true);
         if delivery.rollout.is_none() {
             self.0.report(7, id, Report::Applied(delivery.version));
@@ -162,19 +162,6 @@ async fn changing_session_ids_are_bounded_and_forgotten() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn older_leader_gets_early_ends() {
-    let node = Node::default();
-    let lasting = node.open(0, NEW);
-    drop(node.open(0, NEW));
-    node.open(0, NEW).is_ended_by_node = true;
-    pass(10).await;
-    drop(lasting);
-    let sum = node.progress(2);
-    let [counts] = sum.streams[..] else { panic!("one key has opened streams") };
-    assert_eq!((counts.opened, counts.ended_early, sum.delivered, sum.idle_ms), (3, 1, true, Some(0)));
-}
-
-#[tokio::test(start_paused = true)]
 async fn client_has_version_when_sent_spared_or_reported() {
     let node = Node::default();
     let [foreign, good, hung, bad, spared] = [0, 1, 2, 3, 4].map(|id| node.open(id, OLD));
@@ -188,7 +175,7 @@ async fn client_has_version_when_sent_spared_or_reported() {
     pass(30).await;
     drop((hung, bad));
     let counts = node.progress(2);
-    assert_eq!((counts.clients, counts.updated, counts.rejected_by), (5, 3, vec![3]));
+    assert_eq!((counts.clients, counts.updated), (5, 3));
     let laggards = counts.laggards.iter().map(|it| (it.has, it.unreported_ms, it.rejected.clone()));
     assert_eq!(Vec::from_iter(laggards), [(1, None, Some("ä".repeat(64))), (1, Some(30_000), None)]);
     assert_eq!(node.progress(3).clients, 3, "a departed client does not lag behind later versions");
@@ -203,6 +190,20 @@ fn node_asks_all_clients_for_a_thousand_reports_a_second() {
     let streams: Vec<_> = (1..=1_200).map(|id| node.open(id, OLD)).collect();
     assert!(streams.iter().all(|it| it.sent(Delivery { version: 2, ..OLD }, true) == 1_200));
     assert_eq!((node.progress(2).updated, node.progress(2).laggards.len()), (0, 5));
+}
+
+#[test]
+fn rejection_displaces_a_laggard_from_a_full_sample() {
+    let node = Node::default();
+    let streams: Vec<_> = (1..=9).map(|id| node.open(id, OLD)).collect();
+    for stream in &streams {
+        stream.sent(NEW, true);
+    }
+    node.reject(8, 2, "eighth", false);
+    node.reject(9, 2, "ninth", false);
+    let laggards = node.progress(2).laggards;
+    let reasons: Vec<_> = laggards.iter().map(|laggard| laggard.rejected.as_deref()).collect();
+    assert_eq!(reasons, [Some("eighth"), Some("ninth"), None, None, None]);
 }
 
 /// The causes of the missing clients.
@@ -268,7 +269,7 @@ async fn roster_leaves_room_for_other_projects_and_tells_of_its_overflow() {
     pass(90).await;
     clients.sweep(|_| None);
 
-    let lose = |key| clients.open(key, None, ClientId::default(), 1).is_lost = true;
+    let lose = |key| clients.open(key, None, ClientId::default()).is_lost = true;
     (0..=roster::MAX_ENTRIES / 2).for_each(|_| lose(Counted { at: &shop, id: 7, is_canary: false }));
     lose(of_blog);
     assert_eq!([listed(&shop), listed(&blog)], [(roster::MAX_ENTRIES / 2, true, false), (1, false, false)]);
@@ -286,7 +287,7 @@ fn denied_client_without_room_overflows_the_roster_of_its_key() {
     for (was_served, is_known) in [(true, true), (true, false), (false, true)] {
         let clients = Arc::new(Clients::new(|| 0));
         if was_served {
-            drop(clients.open(key, None, ClientId::default(), 1));
+            drop(clients.open(key, None, ClientId::default()));
         }
         let deny =
             |key, known| clients.denied(DeniedClient { key, name: 1, ..DeniedClient::default() }, known);
@@ -306,7 +307,7 @@ fn counting_fits_into_32_mb() {
     let (at, mut sessions) = (&parse(SHOP).unwrap(), fastrand::Rng::with_seed(1));
     let measured = allocation_counter::measure(|| {
         let key = |number: u64| Counted { at, id: number % 500, is_canary: false };
-        let open = |number| node.0.open(key(number), None, ClientId::default(), 1);
+        let open = |number| node.0.open(key(number), None, ClientId::default());
         let _streams: Vec<_> = (0..50_000).map(open).collect();
         (0..100_000).for_each(|number| node.poll_as(key(number).id, sessions.u64(..), true, OLD));
         assert_eq!(node.progress(1).clients, 150_000);

@@ -33,7 +33,7 @@ pub(super) fn broken(seen: &ClusterFacts<'_>) -> Vec<Link> {
 /// One lost direction does not count, because a follower reconnects late to a peer that has just started.
 fn between_followers(seen: &ClusterFacts<'_>) -> Vec<Link> {
     let followers = Vec::from_iter(seen.answers().filter(|(report, status)| {
-        // A follower that reports no peer at all has not called them yet, or is older than 0.4.0.
+        // A follower that reports no peer at all has not called them yet.
         report.voter
             && Some(report.node_id) != seen.leader_id()
             && is_current(status, seen.freshness)
@@ -82,7 +82,7 @@ fn lost_leader(seen: &ClusterFacts<'_>, far: &NodeReport, status: &NodeStatus) -
     }
     let is_lost = match far.voter {
         true => !reaches(seen, leader, far) || !reaches(seen, status, seen.report(leader.node_id)?),
-        // A learner pings no peer, and a leader before 0.4.0 does not report on it.
+        // A learner pings no peer, so only the leader can report on it.
         false => leader.followers.contains(&far.node_id) && !reaches(seen, leader, far),
     };
     is_lost.then_some(leader.node_id)

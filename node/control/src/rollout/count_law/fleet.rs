@@ -204,7 +204,7 @@ impl World {
         if has_moved(key) {
             let counted = Counted { at: &self.former, id: key, is_canary: false };
             for node in &self.servers[..NODES] {
-                drop(node.clients.open(counted, None, ClientId::default(), 1));
+                drop(node.clients.open(counted, None, ClientId::default()));
             }
         }
         self.clients.push(Client {
@@ -331,7 +331,7 @@ impl World {
             return clients.refused(counted, address, Refused::Request);
         }
         clients.admitted(key, address, *version);
-        let open = |id| Tracked::Stream(clients.open(counted, Some(address), id, *version));
+        let open = |id| Tracked::Stream(clients.open(counted, Some(address), id));
         let named = ClientId { name, ..ClientId::default() };
         let tracked = match client.kind {
             Kind::Poller => {

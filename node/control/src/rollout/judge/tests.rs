@@ -239,16 +239,13 @@ fn baseline_outlives_node_and_lost_one_is_never_good() {
 }
 
 #[test]
-fn older_member_and_truncated_answer_hold_but_older_edge_does_not() {
+fn truncated_answer_holds() {
     let mut case = Case::new();
     case.clients(0, 1, 1);
-    (case.survey.nodes[1].boot, case.counts(1).trial, case.counts(1).clients) = (0, None, 3);
-    case.expect("hold node 1 in canary runs an older Meridian");
-    case.survey.nodes[1].edge = Some("::1".into());
     case.trial(0).is_truncated = true;
     case.expect("hold node 0 in canary has more keys");
     case.trial(0).is_truncated = false;
-    case.expect("advance good: 1 of 1 clients lived with version 42 for 10 s; untested: the older edge ::1");
+    case.expect("advance good: 1 of 1 clients lived with version 42 for 10 s");
 }
 
 #[test]

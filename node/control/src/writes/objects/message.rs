@@ -1,6 +1,6 @@
 //! Writes the message of a release that changes objects: `gate/checkout off: cart is slow`.
 //!
-//! The `meridian apply` of release 0.1.1 recognizes a change of objects by this wording, so it stays.
+//! Messages are stored, and `meridian apply` recognizes a change of objects in the history by this wording, so it stays.
 
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::queue::ObjectChange;

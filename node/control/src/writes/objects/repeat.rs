@@ -35,7 +35,7 @@ pub(in crate::writes) async fn repeat_objects(
         Outcome::Done if attempt.write.options.when_busy == WhenBusy::Queue => {
             let head = directory.find_environment(at)?.head;
             let mut receipt = Receipt::new(Effect::Queued(place_in_queue(attempt.write, directory)), head);
-            // A client takes a stop that the answer does not confirm for the work of an old node.
+            // A client warns of a stop that the answer does not confirm.
             if changes.iter().any(|named| named.change.is_stop())
                 && let Ok(again) = Box::pin(prepare_objects(attempt, changes, format)).await
             {

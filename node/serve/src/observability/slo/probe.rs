@@ -170,7 +170,6 @@ async fn read(region: String, client: Client) -> (String, ProbeResult) {
             | Error::CutShort { .. }
             | Error::Unknown { .. }
             | Error::MaybeDone { .. } => Ok(Counts::one(false)),
-            // A node of an older release has no canary.
             Error::Refused { .. }
             | Error::NotFound { .. }
             | Error::Invalid { .. }

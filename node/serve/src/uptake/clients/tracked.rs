@@ -26,7 +26,6 @@ pub struct TrackedStream {
     pub(super) key: Arc<Key>,
     pub(super) stream: Arc<Mutex<Stream>>,
     pub(super) place: StreamId,
-    pub(super) opened_on: Version,
     pub is_ended_by_node: bool,
     /// Its connection ends although the client has not closed it.
     pub is_lost: bool,
@@ -98,7 +97,6 @@ impl Drop for TrackedStream {
                 ..local::describe(self.place, &stream, now)
             });
         }
-        ledger.legacy.closed(&stream, self.opened_on, self.is_ended_by_node, now);
         ledger.close(self.place, stream, ending, now);
         self.clients.note_change();
     }

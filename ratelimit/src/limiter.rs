@@ -137,7 +137,10 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
     }
 
     fn charge(&self, turn: &Turn, weight: u64) {
-        for path in turn.paths.iter().filter(|_| weight > 0) {
+        if weight == 0 {
+            return;
+        }
+        for path in turn.paths.iter() {
             self.shares.lock().charge(path, weight as f64);
         }
     }
@@ -198,7 +201,7 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
             Err(earliest) => {
                 let retries = shares.refuse(&path, demand, now);
                 let delay = self.retry_after.next(retries, earliest, quota.interval().into(), now);
-                let shown = Some(*quota).filter(|_| limit != Limit::Total);
+                let shown = (limit != Limit::Total).then_some(*quota);
                 return Err(LimitError::new(limit, delay, shown).of(reported(request, demand)));
             }
         }

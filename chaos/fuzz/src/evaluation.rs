@@ -30,7 +30,10 @@ pub struct Choices<'a>(pub &'a [u8]);
 impl Case {
     fn of_text(input: &[u8]) -> Option<Self> {
         let (document, context) = std::str::from_utf8(input).ok()?.split_once('\n')?;
-        let context = serde_json::from_str(context).ok().filter(|_| context.len() <= MAX_CONTEXT_BYTES)?;
+        if context.len() > MAX_CONTEXT_BYTES {
+            return None;
+        }
+        let context = serde_json::from_str(context).ok()?;
         Some(Self { document: document.into(), context })
     }
 }

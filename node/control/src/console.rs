@@ -165,9 +165,10 @@ impl Console {
         role: Role,
     ) -> Result<Request<()>, Status> {
         let access = &self.0.admin.shared.access;
-        let anonymous =
-            access.auth.anonymous().filter(|_| role == Role::Reader && auth::bearer(&headers).is_none());
-        if let Some(anonymous) = anonymous {
+        if role == Role::Reader
+            && auth::bearer(&headers).is_none()
+            && let Some(anonymous) = access.auth.anonymous()
+        {
             extensions.insert(anonymous.clone());
         } else {
             let known = operators_only::authenticate(access, &headers, &mut extensions).await;

@@ -177,9 +177,13 @@ fn load_as<C>(
     check: fn(&mut Reader, &C) -> Vec<String>,
 ) -> Result<Loaded<C>, ConfigError> {
     let has_file = sources.file != Path::new(edge::NO_FILE);
-    let directory = sources.file.parent().filter(|_| has_file).map(Path::to_owned).unwrap_or_default();
+    let directory = match sources.file.parent() {
+        Some(parent) if has_file => parent.to_owned(),
+        _ => PathBuf::new(),
+    };
     let mut reader = Reader::new(source::merge(sources)?)?;
-    let config = read(&mut reader, &directory).filter(|_| reader.is_valid());
+    let config = read(&mut reader, &directory);
+    let config = if reader.is_valid() { config } else { None };
     let warnings = config.as_ref().map(|config| check(&mut reader, config)).unwrap_or_default();
     let (settings, problems) = reader.finish();
     match config {

@@ -69,7 +69,7 @@ impl Derived {
                 let _ = offload(move || derived.change(Ledger::sweep)).await;
             }
             let shortage = self.shortage();
-            if let Some(shortage) = shortage.as_ref().filter(|_| !was_short) {
+            if !was_short && let Some(shortage) = &shortage {
                 tracing::warn!("{shortage}");
             }
             was_short = shortage.is_some();

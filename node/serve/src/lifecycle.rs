@@ -53,7 +53,7 @@ impl Service {
 
     /// The time by which a round lets this client go, if one does.
     pub(crate) fn lets_go_by(&self, arrival: Arrival) -> Option<Instant> {
-        self.round_until.filter(|_| arrival.0 < self.rounds)
+        if arrival.0 < self.rounds { self.round_until } else { None }
     }
 }
 

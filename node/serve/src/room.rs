@@ -165,8 +165,10 @@ impl Claim {
             return Err(Crowded);
         }
         while slots.held(&[]) + amount > self.room.capacity {
+            if trial::has(Bug::RoomGoesInOrderOfArrival) {
+                return Err(Crowded);
+            }
             let rival = slots.rival_for(amount + to_come, path, *is_public, 0);
-            let rival = rival.filter(|_| !trial::has(Bug::RoomGoesInOrderOfArrival));
             rival.and_then(|rival| slots.remove(rival)).ok_or(Crowded)?.cancel();
         }
         match self.slot {

@@ -66,9 +66,10 @@ impl ServerTls {
         // An expiry ends no connection, because its client could not open another.
         let verified_at = UnixTime::now();
         let is_refused = |loaded: &Loaded| {
-            let clients = loaded.clients.as_ref().filter(|_| !Arc::ptr_eq(&loaded.config, &verified_by));
-            clients
-                .is_some_and(|clients| clients.verify_client_cert(own, intermediates, verified_at).is_err())
+            !Arc::ptr_eq(&loaded.config, &verified_by)
+                && loaded.clients.as_ref().is_some_and(|clients| {
+                    clients.verify_client_cert(own, intermediates, verified_at).is_err()
+                })
         };
         loop {
             let replaced = self.replaced.notified();
@@ -196,8 +197,8 @@ impl Tls {
 
     /// The admin listener uses TLS only if it is not on loopback.
     pub fn admin(&self) -> Option<ServerTls> {
-        let far = self.listeners.as_ref().filter(|_| self.admin_uses_tls);
-        far.map(|listeners| listeners.admin.clone())
+        let listeners = self.listeners.as_ref()?;
+        self.admin_uses_tls.then(|| listeners.admin.clone())
     }
 
     /// Like the admin listener, the console's asks for no client certificate.

@@ -274,9 +274,13 @@ impl Uptake {
         }
         let mut kept = self.kept.lock();
         request.kept.into_iter().for_each(|counts| kept.merge(counts));
-        let recalled = request.questions.iter().filter(|_| request.recall);
-        let recalled = recalled.filter_map(|it| Some(kept.of(&it.environment, it.trial.as_ref()?.rollout)));
-        let recalled = recalled.flatten().cloned().collect();
+        let recalled = if request.recall {
+            let questions = request.questions.iter();
+            let known = questions.filter_map(|it| Some(kept.of(&it.environment, it.trial.as_ref()?.rollout)));
+            known.flatten().cloned().collect()
+        } else {
+            Vec::new()
+        };
         drop(kept);
         let names = request.names.iter().flat_map(|asked| self.names.used(&asked.environment, &asked.ids));
         let traffic = request.with_traffic.then(|| self.traffic.report(MAX_KEYS_OF_MEMBER));

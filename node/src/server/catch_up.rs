@@ -30,7 +30,9 @@ pub(super) async fn log(health: Health, stopping: CancellationToken) -> Result<(
             // Replication logs what a node without a membership waits for.
             Err(_) => None,
         };
-        if let Some(step) = step.as_ref().filter(|_| step != logged) {
+        if step != logged
+            && let Some(step) = &step
+        {
             tracing::info!("{step}");
         }
         logged = step;

@@ -164,7 +164,7 @@ impl Frontend {
     ) -> anyhow::Result<()> {
         let places = ConnectionLimits::new(console::CONNECTIONS, console::CONNECTIONS);
         let is_loopback = config.listen.console.is_some_and(|address| address.ip().is_loopback());
-        let tls = self.tls.console().filter(|_| !is_loopback);
+        let tls = if is_loopback { None } else { self.tls.console() };
         let options = listener::Options {
             // Operators are served while the node drains.
             service: ServingState::default(),

@@ -44,7 +44,7 @@ fn ask_without_key(chain: &Chain, from: u32) -> Result<Turn, LimitError> {
 }
 
 fn served(chain: &Chain, times: usize, from: u32, project: &'static str, key: u32) -> usize {
-    (0..times).filter(|_| ask(chain, from, project, key).is_ok()).count()
+    (0..times).map(|_| ask(chain, from, project, key)).filter(Result::is_ok).count()
 }
 
 fn counts(chain: &Chain, limit: Limit) -> Counts {
@@ -59,7 +59,7 @@ async fn rejection_names_first_exhausted_limit() {
         let refused = ask(&chain, 1, "shop", 1).unwrap_err();
         assert_eq!(refused.limit, expected);
         let says_quota = !matches!(expected, Limit::Total);
-        assert_eq!(refused.quota, quota(1.0, 3).filter(|_| says_quota));
+        assert_eq!(refused.quota, if says_quota { quota(1.0, 3) } else { None });
         assert!(
             refused.retry_after >= Duration::from_secs(1) && refused.retry_after <= Duration::from_secs(2)
         );
@@ -137,7 +137,7 @@ async fn flood_of_new_peers_stays_within_table() {
     const STRANGERS: u32 = 100_000;
     let room = 10_048; // rounded up to fill all shards
     // A known peer spends its burst.
-    assert_eq!((0..5).filter(|_| ask_without_key(&chain, u32::MAX).is_ok()).count(), 2);
+    assert_eq!((0..5).map(|_| ask_without_key(&chain, u32::MAX)).filter(Result::is_ok).count(), 2);
     for stranger in 0..STRANGERS {
         let _ = ask_without_key(&chain, stranger);
     }

@@ -234,7 +234,9 @@ async fn fleet_waits_for_one_second_of_rate() {
 #[tokio::test(start_paused = true)]
 async fn id_lists_borrow_once() {
     let chain = chain(Options { key: Quota::new(2.0, 2).ok(), ..Options::default() });
-    let lists = || (0..500).filter(|_| ask(&chain, &Client::default(), Purpose::IdList, 0.0).is_ok()).count();
+    let lists = || {
+        (0..500).map(|_| ask(&chain, &Client::default(), Purpose::IdList, 0.0)).filter(Result::is_ok).count()
+    };
     assert_eq!(lists(), 2 + 100);
     assert!(read(&chain, &Client::default()).is_err());
     advance(Duration::from_secs(1)).await;

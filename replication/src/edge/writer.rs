@@ -63,7 +63,7 @@ impl Writer {
             match std::mem::replace(&mut *state, State::Writing { next: None }) {
                 State::Idle(log) => log,
                 State::Writing { next: skipped } => {
-                    let base = write.base.filter(|_| skipped.is_none());
+                    let base = if skipped.is_none() { write.base } else { None };
                     *state = State::Writing { next: Some(Box::new(Write { base, ..write })) };
                     return;
                 }

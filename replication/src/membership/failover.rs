@@ -41,7 +41,9 @@ async fn campaign_after_lease(raft: &Raft) -> Option<()> {
     let mut pre_votes = 0;
     while pre_votes < PRE_VOTES {
         let heard =
-            raft.with_raft_state(|state| state.vote_last_modified().filter(|_| state.vote_ref().committed));
+            raft.with_raft_state(
+                |state| if state.vote_ref().committed { state.vote_last_modified() } else { None },
+            );
         let silence = heard.await.ok()??.elapsed();
         // Appends that were queued when the stream closed still renew the lease.
         if silence + heartbeat < closed_at.elapsed() {

@@ -266,7 +266,7 @@ mod tests {
         // So does another target.
         assert_eq!(attempts(there(4).chain(std::iter::repeat_n(transfer(2, false), 7))), [9]);
         // A flapping voter never qualifies.
-        let flapping = (0..600).map(|second| transfer(1, false).filter(|_| second % 5 != 0));
+        let flapping = (0..600).map(|second| if second % 5 == 0 { None } else { transfer(1, false) });
         assert_eq!(attempts(flapping), [] as [usize; 0]);
     }
 

@@ -116,7 +116,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
         interval.tick().await;
         let term =
             cluster.raft.with_metrics(|metrics| metrics.state.is_leader().then_some(metrics.current_term));
-        let term = term.filter(|_| !cluster.raft.is_stopping());
+        let term = if cluster.raft.is_stopping() { None } else { term };
         if term != tenure.as_ref().map(|tenure| tenure.term) {
             tenure = term.map(|term| Tenure::new(&cluster, term));
         }

@@ -167,7 +167,10 @@ impl PeerTls {
             loop {
                 let replaced = tls.shared.replaced.notified();
                 let configs = tls.configs();
-                let verifier = configs.voters.as_ref().filter(|_| may_vote).unwrap_or(&configs.nodes);
+                let verifier = match &configs.voters {
+                    Some(voters) if may_vote => voters,
+                    _ => &configs.nodes,
+                };
                 if !Arc::ptr_eq(&configs, &verified_by) && !verifier.accepts(&chain, verified_at) {
                     return;
                 }

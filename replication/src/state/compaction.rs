@@ -50,7 +50,7 @@ pub(crate) async fn run(raft: &Raft, store: &Arc<Store>, sending: impl Fn() -> O
         let Some(room) = store.room() else { continue };
         let newest = newest_index(store);
         let (entries, bytes) = (entries_since_snapshot(raft, store), store.usage.bytes_since(newest));
-        let sending = sending().filter(|_| bytes < MAX_LOG_BYTES);
+        let sending = if bytes < MAX_LOG_BYTES { sending() } else { None };
         // An error of a trigger means that Raft has stopped, which another task reports.
         if raft.metrics().borrow_watched().snapshot.map_or(0, |id| id.index) < newest {
             let _ = raft.trigger().snapshot().await;

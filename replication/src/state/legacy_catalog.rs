@@ -81,7 +81,10 @@ fn convert(dir: &Path, snapshots: &SnapshotDir, log: LogStats) -> Result<Snapsho
 
 fn decode_position(value: &[u8]) -> Option<Meta> {
     let (body, expected) = value.split_last_chunk()?;
-    let mut rest = body.strip_prefix(&[1]).filter(|_| checksum::of([body]) == *expected)?;
+    if checksum::of([body]) != *expected {
+        return None;
+    }
+    let mut rest = body.strip_prefix(&[1])?;
     let mut number = || rest.try_get_u64().ok();
     let last = LogId { leader_id: LeaderId { term: number()?, node_id: number()? }, index: number()? };
     let rows = number()?;

@@ -43,7 +43,10 @@ pub(super) fn check(cluster: &mut Cluster<'_>, workload: &Workload) -> anyhow::R
     let mut sound = Vec::from_iter(0..plan.nodes());
     let leader = sound.iter().position(|node| simulation::role(nodes::id(*node)) == Role::Leader);
     // Most runs hit the leader, because the faults of followers seldom matter.
-    let first = leader.filter(|_| !random.one_in(8)).unwrap_or_else(|| random.below(sound.len()));
+    let first = match leader {
+        Some(leader) if !random.one_in(8) => leader,
+        _ => random.below(sound.len()),
+    };
     let mut faulty = vec![sound.remove(first)];
     while sound.len() > plan.nodes() / 2 + 1 {
         faulty.push(sound.remove(random.below(sound.len())));
@@ -132,7 +135,12 @@ fn draw_faults(random: &mut Random, node: usize, peers: Vec<usize>) -> Vec<Fault
             peers.into_iter().flat_map(|peer| draw_link_faults(&mut Random(seed), node, peer)).collect()
         }
         _ => {
-            let hit = Vec::from_iter(peers.into_iter().filter(|_| !random.one_in(4)));
+            let mut hit = Vec::new();
+            for peer in peers {
+                if !random.one_in(4) {
+                    hit.push(peer);
+                }
+            }
             hit.into_iter().flat_map(|peer| draw_link_faults(random, node, peer)).collect()
         }
     }

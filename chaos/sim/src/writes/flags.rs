@@ -34,8 +34,13 @@ pub(super) fn id(format: Format, name: &str) -> String {
 
 /// It may lack each of the [`FLAGS`].
 pub(super) fn document(format: Format, random: &mut Random) -> String {
-    let names = FLAGS.iter().map(|flag| flag.name).filter(|_| !random.one_in(6));
-    let names = Vec::from_iter(names.chain(["search", "banner"]));
+    let mut names = Vec::new();
+    for flag in FLAGS {
+        if !random.one_in(6) {
+            names.push(flag.name);
+        }
+    }
+    names.extend(["search", "banner"]);
     let flags = Map::from_iter(names.into_iter().map(|name| (name.to_owned(), object(format, name, random))));
     document_of(format, flags)
 }

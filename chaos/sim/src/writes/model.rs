@@ -305,7 +305,9 @@ impl Model {
             read.has_source && (write.pace == Pace::Now || replaces || read.mirror != Mirror::Absent);
         let cause = if is_document { Cause::ByHand } else { Cause::TakenBack };
         let mut pins = read.pins_for(self.maker(cause, Some(write), done.version), result);
-        pins.retain(|_| !write.is_source && !undoes_own && (is_by_hand || !is_document));
+        if write.is_source || undoes_own || is_document && !is_by_hand {
+            pins.clear();
+        }
 
         let is_change = *result != self.settled && !self.history.is_empty();
         let is_staged = is_document && write.pace != Pace::Now && is_change;

@@ -82,10 +82,12 @@ pub(super) async fn run(plan: Plan, journal: Rc<RefCell<Journal>>) -> Result<()>
             run.journal.borrow_mut().note(name.clone());
             if has_mirror { run.mirror_step().await } else { run.operator_step().await }.context(name)?;
         }
-        for number in (1..=INCIDENTS).filter(|_| !has_mirror) {
-            let name = format!("incident {number}, {}", run.format);
-            run.journal.borrow_mut().note(name.clone());
-            Box::pin(run.incident(number % 2 == 0)).await.context(name)?;
+        if !has_mirror {
+            for number in 1..=INCIDENTS {
+                let name = format!("incident {number}, {}", run.format);
+                run.journal.borrow_mut().note(name.clone());
+                Box::pin(run.incident(number % 2 == 0)).await.context(name)?;
+            }
         }
     }
     Ok(())

@@ -18,9 +18,9 @@ pub(super) fn check(
     for (stage, (old, new)) in (1..).zip(before.iter().zip(after)) {
         let is_reached = old.release.version == before[0].release.version;
         for (changed, said) in review.changed.iter().zip(&review.consequences) {
-            let said = match said.elsewhere.as_ref().filter(|_| !is_reached) {
-                Some(elsewhere) => [&elsewhere.before, &elsewhere.after],
-                None => [&said.before, &said.after],
+            let said = match &said.elsewhere {
+                Some(elsewhere) if !is_reached => [&elsewhere.before, &elsewhere.after],
+                _ => [&said.before, &said.after],
             };
             let found = words::before_and_after(&index(old)?, &index(new)?, &changed.id);
             ensure!(

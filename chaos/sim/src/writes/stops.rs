@@ -184,9 +184,10 @@ impl Run {
         let what = match self.random.below(20) {
             0..3 => What::Stop(flag, flag.safe_value != self.random.one_in(4)),
             3 => What::Enable(flag),
-            4 | 12..15 => What::Resume(
-                self.stops.keys().next().copied().filter(|_| self.random.one_in(2)).unwrap_or(flag),
-            ),
+            4 | 12..15 => match self.stops.keys().next() {
+                Some(&stopped) if self.random.one_in(2) => What::Resume(stopped),
+                _ => What::Resume(flag),
+            },
             15..19 if self.has_mirror => What::Look(flags::document(self.format, &mut self.random)),
             5 if self.random.one_in(2) => What::Delete(flag),
             5 => What::Disable(flag),
@@ -302,7 +303,7 @@ impl Run {
     /// Whether the regions that lack the rollout have to keep the stop of a resumed flag.
     fn must_wait(&self, flag: Flag, answer: &WriteResponse) -> bool {
         let is_told = answer.warnings.iter().any(|warning| warning.rule == "stop/waits");
-        let has_two_forms = self.unstopped[&flag].has_two_forms().filter(|_| !self.has_mirror);
+        let has_two_forms = if self.has_mirror { None } else { self.unstopped[&flag].has_two_forms() };
         self.stops.get(&flag).is_some_and(|stop| *stop != Stop::Arriving) && has_two_forms.unwrap_or(is_told)
     }
 
@@ -310,15 +311,17 @@ impl Run {
     fn follow_unstopped(&mut self, write: &Write, answer: &WriteResponse, stage: Option<usize>) {
         let effect = answer.effect();
         let is_now = write.pace == Pace::Now;
-        let restored =
-            answer.release.as_ref().filter(|_| effect == Effect::Released).map_or(0, |it| it.rollback_of);
+        let restored = match &answer.release {
+            Some(release) if effect == Effect::Released => release.rollback_of,
+            _ => 0,
+        };
         for (flag, unstopped) in &mut self.unstopped {
             let id = flags::id(self.format, flag.name);
             let mut kept = answer.pins.iter().filter(|met| met.effect() == PinEffect::Kept);
             let is_kept =
                 kept.any(|met| met.pin.as_ref().is_some_and(|pin| pin.id == id && pin.gives.is_empty()));
             let sent = |document: &str| {
-                unstopped::form(self.format, document.as_bytes(), flag.name).filter(|_| !is_kept)
+                if is_kept { None } else { unstopped::form(self.format, document.as_bytes(), flag.name) }
             };
             match &write.what {
                 _ if effect == Effect::Aborted => unstopped.newest = unstopped.settled.clone(),
@@ -335,8 +338,9 @@ impl Run {
                     unstopped.is_lost = true
                 }
                 What::Publish { document, .. } => unstopped.newest = sent(document),
-                What::Rollback(0) => unstopped.newest = unstopped.at(restored).filter(|_| !is_kept),
-                What::Rollback(version) => unstopped.newest = unstopped.at(*version).filter(|_| !is_kept),
+                What::Rollback(_) if is_kept => unstopped.newest = None,
+                What::Rollback(0) => unstopped.newest = unstopped.at(restored),
+                What::Rollback(version) => unstopped.newest = unstopped.at(*version),
                 What::Set(named, _) | What::AsInVersion(named, _)
                     if named == flag && (write.pace == Pace::Queue || self.has_mirror) =>
                 {
@@ -405,8 +409,9 @@ impl Run {
                 unstopped.remember(self.version, settled.map(|config| config.release.version));
                 continue;
             }
-            if let Some(expected) =
-                unstopped.newest.as_ref().filter(|_| unstopped.is_resumed && !unstopped.is_lost)
+            if let Some(expected) = &unstopped.newest
+                && unstopped.is_resumed
+                && !unstopped.is_lost
             {
                 self.journal.borrow_mut().count("checks of resumes");
                 let found = flags::find(self.format, &newest.document, flag.name);

@@ -39,7 +39,10 @@ impl Unstopped {
 
     /// Whether a region that lacks the rollout would get older rules. `None` if the model cannot tell.
     pub(super) fn has_two_forms(&self) -> Option<bool> {
-        Some(self.settled.as_ref()? != self.newest.as_ref()?).filter(|_| !self.is_lost)
+        if self.is_lost {
+            return None;
+        }
+        Some(self.settled.as_ref()? != self.newest.as_ref()?)
     }
 
     /// Notes the versions that regions serve while the flag is stopped.

@@ -175,8 +175,10 @@ fn changes(directory: &Directory, project: &Name, after: u64) -> VecDeque<LiveEv
 
 fn change(record: Record) -> LiveEvent {
     let environment = record.subject.strip_prefix(&format!("{}/", record.project)).map(str::to_owned);
-    let version =
-        record.after_version.filter(|_| record.outcome == DONE).map(|version| format!("version {version}"));
+    let version = match record.after_version {
+        Some(version) if record.outcome == DONE => Some(format!("version {version}")),
+        _ => None,
+    };
     let subject = Some(record.subject).filter(|subject| environment.is_none() && *subject != record.project);
     let outcome = Some(record.outcome).filter(|outcome| outcome != DONE);
     let detail = [subject, version, outcome].into_iter().flatten().collect::<Vec<_>>().join(", ");

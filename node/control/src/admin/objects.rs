@@ -38,13 +38,14 @@ pub(super) async fn get_objects(
     mark_elsewhere(caller, &at, &release, &mut answer.objects).await?;
     // Operators edit this text. With the stop's values in it, a correction to those values would look like no change.
     let directory = &caller.view()?.directory;
-    let binds = directory.pinning(&at).is_some_and(|pinning| pinning.mode != PinMode::Warn);
-    for (_, pin) in directory.pins(&at).filter(|_| binds) {
-        if matches!(pin.published_at(release.version), Some(Published::On | Published::Off))
-            && let Some(object) = answer.objects.iter_mut().find(|object| *object.id == *pin.id)
-        {
-            let text = without_record(&pin.id, &String::from_utf8_lossy(&object.text)).into_owned();
-            object.text = text.into();
+    if directory.pinning(&at).is_some_and(|pinning| pinning.mode != PinMode::Warn) {
+        for (_, pin) in directory.pins(&at) {
+            if matches!(pin.published_at(release.version), Some(Published::On | Published::Off))
+                && let Some(object) = answer.objects.iter_mut().find(|object| *object.id == *pin.id)
+            {
+                let text = without_record(&pin.id, &String::from_utf8_lossy(&object.text)).into_owned();
+                object.text = text.into();
+            }
         }
     }
     Ok(GetObjectsResponse { release: Some(wire::release(&release)), ..answer })

@@ -51,7 +51,10 @@ pub(super) async fn create_operator(
     }
     // Otherwise the caller could outlive its own end by a token that it creates.
     let own = caller.operator.token();
-    let ends_by_ms = own.expires_at_ms.filter(|_| own.keeps_end).or(terms.keeps_end.then_some(u64::MAX));
+    let ends_by_ms = match own.expires_at_ms {
+        Some(end_ms) if own.keeps_end => Some(end_ms),
+        _ => terms.keeps_end.then_some(u64::MAX),
+    };
     let mutation =
         Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms, ends_by_ms };
     change.commit(mutation).await?;

@@ -148,8 +148,9 @@ fn has_too_many_scopes(grant: &Grant) -> bool {
 
 /// Keeps the lower rules only where they let a person read more. Returns a warning if the token cannot have them.
 fn settle_lower_rules(sign_in: &mut SignIn, state_version: u32) -> Option<String> {
-    let obstacle = match sign_in.reading().filter(|_| sign_in.issuer.people.is_some()) {
+    let obstacle = match sign_in.reading() {
         None => None,
+        Some(_) if sign_in.issuer.people.is_none() => None,
         // A sign-in must neither need all members nor end the way back to the previous release.
         Some(_) if state_version < SignIn::LOWER_RULES_STATE_VERSION => {
             Some("the cluster's upgrade is not finished")

@@ -133,11 +133,10 @@ impl Console {
             return Err(Status::not_found("the cluster has no such issuer for people: reload the page"));
         };
         // Parsing resolves `..`, as the browser would.
-        let page = Url::parse(page)
-            .ok()
-            .filter(|_| page.len() <= MAX_PAGE_BYTES)
-            .map(String::from)
-            .unwrap_or_default();
+        let page = match Url::parse(page) {
+            Ok(url) if page.len() <= MAX_PAGE_BYTES => url.into(),
+            _ => String::new(),
+        };
         let console = consoles.iter().find(|console| page.starts_with(&format!("{console}console/")));
         let console: Url = console.and_then(|console| console.parse().ok()).ok_or_else(|| {
             Status::invalid_argument(format!(

@@ -211,9 +211,10 @@ pub(super) fn refused(status: &Status) -> Response {
 
 /// A fault in the rules of a flag has its object and its field, so that a form can show it there.
 fn finding(finding: Finding) -> Value {
-    let place = finding.path.rsplit_once('#').filter(|_| finding.rule == rule::OBJECTS_RULES);
     let mut json = json!(FindingView::from(finding.clone()));
-    if let Some((id, field)) = place {
+    if finding.rule == rule::OBJECTS_RULES
+        && let Some((id, field)) = finding.path.rsplit_once('#')
+    {
         json["id"] = id.into();
         json["field"] = field.into();
     }

@@ -133,11 +133,14 @@ fn is_from_the_page(headers: &HeaderMap) -> bool {
 
 /// The first cookie of this name, which is the one with the longest path.
 fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> {
+    if !is_from_the_page(headers) {
+        return None;
+    }
     // Another application of the host may have set a cookie that is not ASCII.
     let pairs =
         headers.get_all(COOKIE).into_iter().flat_map(|line| line.as_bytes().split(|byte| *byte == b';'));
     let mut pairs = pairs.filter_map(|pair| str::from_utf8(pair).ok()?.trim().split_once('='));
-    pairs.find(|(given, _)| *given == name).map(|(_, value)| value).filter(|_| is_from_the_page(headers))
+    pairs.find(|(given, _)| *given == name).map(|(_, value)| value)
 }
 
 /// Where the browser sends the cookies: to the console, and not to the other applications behind a proxy.

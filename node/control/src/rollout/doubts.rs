@@ -52,6 +52,14 @@ impl Survey {
             );
             some_of(&nodes, |(node, _)| node.name()).map(|names| format!("{title} {names}"))
         };
+        let restart = if self.return_ms > 0 {
+            let time = duration_text(self.return_ms.div_ceil(60_000) * 60);
+            Some(format!(
+                "the cluster was restored or recovered, so its earlier clients have {time} more to appear"
+            ))
+        } else {
+            nodes("some clients may be unknown after the recent start of", |roster| roster.has_forgotten)
+        };
         let doubts = [
             rejection,
             clients("missing", &awaited),
@@ -59,14 +67,7 @@ impl Survey {
             nodes("the client registry has overflowed on", |roster| {
                 roster.has_overflowed || roster.is_crowded
             }),
-            nodes("some clients may be unknown after the recent start of", |roster| roster.has_forgotten)
-                .filter(|_| self.return_ms == 0),
-            (self.return_ms > 0).then(|| {
-                let time = duration_text(self.return_ms.div_ceil(60_000) * 60);
-                format!(
-                    "the cluster was restored or recovered, so its earlier clients have {time} more to appear"
-                )
-            }),
+            restart,
             causes(denied).map(|causes| format!("clients are denied, because {causes}")),
             has_uncounted
                 .then(|| "a wait for `clients:99.9%` leaves out the clients that no node counts".to_owned()),

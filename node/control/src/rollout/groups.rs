@@ -118,7 +118,7 @@ impl Survey {
                 if counts.is_exposed {
                     let sum = sums.entry(place()).or_default();
                     sum.add_living(counts);
-                    sum.add_baseline(counts.baseline.as_ref().filter(|_| !is_lost));
+                    sum.add_baseline(if is_lost { None } else { counts.baseline.as_ref() });
                 } else if rollout.has_reached(&node.region) {
                     add(&mut sums.entry(place()).or_default().counts.awaited, counts.present);
                 } else {

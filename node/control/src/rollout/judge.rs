@@ -87,17 +87,17 @@ impl Evidence<'_> {
             }
         }
         let current = survey.of_stage(at, rollout, rollout.stage());
-        let silence = self.silence(&current).filter(|_| !planted("advance-unseen"));
+        let silence = if planted("advance-unseen") { None } else { self.silence(&current) };
         // No key passes on the counts of a part of its nodes.
         if let Some(reason) = silence.or_else(|| self.blindness(&current)) {
             return Decision::Hold(self.words().hold(&reason).after(&findings));
         }
         groups.retain(|group| is_in_stage(rollout, &group.region));
         let minds_losses = self.mode(Signal::CrashLoop) == GuardMode::On;
-        if let Some((loss, reason)) = losses::unrecorded(self, &groups).filter(|_| minds_losses) {
+        if minds_losses && let Some((loss, reason)) = losses::unrecorded(self, &groups) {
             return Decision::Propose(Step::Lost(loss), reason);
         }
-        let awaited = losses::awaited(self, &groups).filter(|_| minds_losses);
+        let awaited = if minds_losses { losses::awaited(self, &groups) } else { None };
         let unpassed = self.pass(groups, seen, now_ms);
         let missing = Vec::from_iter(rollout.missing_checks().into_iter().map(Name::as_str));
         if let Some(Decision::Hold(hold)) = unpassed {

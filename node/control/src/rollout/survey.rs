@@ -430,7 +430,10 @@ impl Survey {
         }
         nodes
             .into_iter()
-            .map(|node| (node, node.versions.get(&question).filter(|_| node.silent_ms.is_none())))
+            .map(|node| match node.silent_ms {
+                None => (node, node.versions.get(&question)),
+                Some(_) => (node, None),
+            })
             .collect()
     }
 

@@ -112,9 +112,12 @@ pub(super) async fn check_limits(
     // A rule that the whole document breaks says nothing new about a payload.
     let mut rules = BTreeSet::new();
     findings.retain(|finding| rules.insert(finding.rule));
-    for finding in findings.iter_mut().filter(|_| policy.is_some()) {
-        let may_accept = !options.reason.is_empty() || finding.rule == rule::CHANGE_EMPTIED;
-        finding.severity = if may_accept { options.accepted.severity(finding.rule) } else { Severity::Error };
+    if policy.is_some() {
+        for finding in &mut findings {
+            let may_accept = !options.reason.is_empty() || finding.rule == rule::CHANGE_EMPTIED;
+            finding.severity =
+                if may_accept { options.accepted.severity(finding.rule) } else { Severity::Error };
+        }
     }
     findings.extend(unchecked);
     Ok(findings)

@@ -121,8 +121,10 @@ impl Draft {
             consequence.description = describe(old, new, id, None);
             let words = |edited: &Edited| words::before_and_after(&edited.old, &edited.new, id);
             let here = words(&self.newest);
-            let there = self.settled.as_ref().filter(|_| has_two_groups).map(words);
-            if let Some(there) = there.filter(|there| *there != here) {
+            if has_two_groups
+                && let Some(there) = self.settled.as_ref().map(words)
+                && there != here
+            {
                 let mut elsewhere = Elsewhere::default();
                 [elsewhere.before, elsewhere.after] = there;
                 consequence.elsewhere = Some(elsewhere);
@@ -136,9 +138,11 @@ impl Draft {
             );
             consequence.dependents_total = dependents.len() as u32;
             consequence.dependents = dependents.iter().take(MAX_EXPLAINED).map(ToString::to_string).collect();
-            let text =
-                new.get(id).filter(|_| is_dry_run && position < MAX_WHOLE).map(|object| new.text(object));
-            if let Some(text) = text.filter(|text| text.len() <= MAX_WHOLE_BYTES) {
+            if is_dry_run
+                && position < MAX_WHOLE
+                && let Some(text) = new.get(id).map(|object| new.text(object))
+                && text.len() <= MAX_WHOLE_BYTES
+            {
                 consequence.text = text.into();
                 consequence.rules = words::rules(new, id);
             }

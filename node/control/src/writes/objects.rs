@@ -49,8 +49,10 @@ pub(super) async fn prepare_objects(
     let is_now = options.pace == Pace::Now
         || only_switches && switches_now
         || attempt.pace_of_stops(changes).await? == StopPace::Now;
-    let waits_for = running.filter(|_| !is_now && options.when_busy == WhenBusy::Queue);
-    if let Some(rollout) = running.filter(|_| options.mirror.is_none()) {
+    let waits_for = if !is_now && options.when_busy == WhenBusy::Queue { running } else { None };
+    if let Some(rollout) = running
+        && options.mirror.is_none()
+    {
         undo::refuse_restore(attempt, rollout, changes).await?;
     }
     if !is_now && waits_for.is_none() {
@@ -68,7 +70,7 @@ pub(super) async fn prepare_objects(
         && (changes_format || !changes.iter().all(is_stopped));
     let bases = Bases {
         newest,
-        settled: settled.filter(|_| is_now || outlasts_abort),
+        settled: if is_now || outlasts_abort { settled } else { None },
         is_queued: waits_for.is_some(),
         compared: options.based_on,
         ..Bases::default()
@@ -146,11 +148,10 @@ pub(super) async fn prepare_objects(
         (None, None) => None,
     };
     // The lowest version that a region serves with the change.
-    let (version, edited) =
-        match draft.settled.as_ref().filter(|_| running.is_some_and(|found| !found.is_last_stage())) {
-            Some(settled) => (plan.version - 1, settled),
-            None => (plan.version, &draft.newest),
-        };
+    let (version, edited) = match &draft.settled {
+        Some(settled) if running.is_some_and(|found| !found.is_last_stage()) => (plan.version - 1, settled),
+        _ => (plan.version, &draft.newest),
+    };
     let message = message(attempt, &derived);
     receipt.release = Some(attempt.draft_release(&edited.document, version, message.clone()));
     let facts = object_facts(attempt, &derived, &mut receipt).await?;
@@ -206,8 +207,10 @@ async fn check_draft(
                 &options.accepted,
             ));
         }
-        for finding in findings.iter_mut().filter(|_| draft.settled.is_some()) {
-            finding.message = format!("in version {} {}", old.version, finding.message);
+        if draft.settled.is_some() {
+            for finding in &mut findings {
+                finding.message = format!("in version {} {}", old.version, finding.message);
+            }
         }
         all.extend(findings);
     }

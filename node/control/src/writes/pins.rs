@@ -48,7 +48,9 @@ pub(super) struct PinCheck {
 impl PinCheck {
     /// For a write that a pin can refuse.
     pub(super) fn new(mut facts: Option<Facts>, directory: &Directory, at: &EnvironmentRef) -> Self {
-        if let Some(facts) = facts.as_mut().filter(|_| !planted("pins-unchecked-race")) {
+        if let Some(facts) = &mut facts
+            && !planted("pins-unchecked-race")
+        {
             let counter = directory.pinning(at).map_or(0, |pinning| pinning.counter);
             facts.seen =
                 Some(Seen { counter, rollout: directory.running_rollout(at).map(|running| running.version) });
@@ -282,10 +284,13 @@ impl Pins<'_> {
     }
 
     fn publications(&self, published: &[(Id, Published)]) -> Vec<Publication> {
+        if !self.has_resumes() {
+            return Vec::new();
+        }
         let options = &self.write.options;
         // Such a write first makes a release with the settled document.
         let replaces = options.when_busy == WhenBusy::Replace && options.pace != Pace::Now;
-        let running = self.directory.running_rollout(&self.write.at).filter(|_| replaces);
+        let running = if replaces { self.directory.running_rollout(&self.write.at) } else { None };
         let settled =
             BTreeMap::from_iter(running.into_iter().flat_map(|running| self.published_at(running.from)));
         let publication = |(id, newest): &(Id, Published)| Publication {
@@ -293,7 +298,7 @@ impl Pins<'_> {
             settled: settled.get(id).copied(),
             newest: *newest,
         };
-        published.iter().filter(|_| self.has_resumes()).map(publication).collect()
+        published.iter().map(publication).collect()
     }
 
     fn may_be_staged(&self, origin: Origin) -> bool {
@@ -315,10 +320,11 @@ impl Pins<'_> {
             origin,
             principal: self.sender.author.principal(),
             // A program that has fetched the newest version has not decided to undo what is pinned in it.
-            based_on: options
-                .based_on
-                .max(options.expect_version)
-                .filter(|_| !self.sender.author.is_policy_only()),
+            based_on: if self.sender.author.is_policy_only() {
+                None
+            } else {
+                options.based_on.max(options.expect_version)
+            },
             over: options.over.clone(),
             again: options.again,
             keeps: options.keep_pins,

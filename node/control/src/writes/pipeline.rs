@@ -114,8 +114,11 @@ impl Writes {
         Write { options, .. }: &Write,
         stops: StopPace,
     ) -> Result<(), WriteError> {
-        let flag = options.overriding_flag().filter(|_| options.mode != Mode::Plan);
-        let (Author::Operator(operator), Some(flag)) = (&sender.author, flag) else { return Ok(()) };
+        if options.mode == Mode::Plan {
+            return Ok(());
+        }
+        let Author::Operator(operator) = &sender.author else { return Ok(()) };
+        let Some(flag) = options.overriding_flag() else { return Ok(()) };
         let what = if let StopPace::Staged(why) = stops { format!("{why}; {flag}") } else { flag.to_owned() };
         operator.must_override(&what).map_err(|lack| {
             self.0.access.auth.denials().note(lack.reason(), sender.addresses.seen, Some(operator));

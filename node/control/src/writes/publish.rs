@@ -90,7 +90,10 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         Err(refusal) if is_dry_run => return Err(refusal),
         plan => plan.ok(),
     };
-    let begins = plan.as_ref().and_then(|plan| plan.policy.as_ref()).filter(|_| served.is_none());
+    let begins = match &plan {
+        Some(plan) if served.is_none() => plan.policy.as_ref(),
+        _ => None,
+    };
     if begins.is_some() {
         let_queue_go_first(attempt)?;
     }
@@ -109,7 +112,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     receipt.written = Written::whole(&document);
     let settled = pin_check.settled.take();
     let mut facts = pins.record(pin_check, &mut receipt);
-    if let Some(facts) = facts.as_mut().filter(|_| has_stops) {
+    if has_stops && let Some(facts) = &mut facts {
         // A retry may meet other stops.
         let as_sent = publish_mutation(attempt, valid.document.clone(), None, overrides.clone());
         facts.fingerprint = Some(wire::fingerprint(&as_sent));
@@ -117,9 +120,9 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     receipt.warnings.extend(warnings);
     receipt.warnings.extend(valid.warnings.iter().cloned());
     if is_dry_run {
-        receipt
-            .warnings
-            .extend(gap_before(attempt.write, directory, version).filter(|_| effect == Effect::Released));
+        if effect == Effect::Released {
+            receipt.warnings.extend(gap_before(attempt.write, directory, version));
+        }
         receipt.schedule = match begins {
             Some((_, policy)) => Some(schedule::planned(policy, version)),
             None => schedule::of_running(directory, at, version),
@@ -208,7 +211,10 @@ fn check_named_policy(attempt: &Attempt<'_>) -> Result<(), WriteError> {
 async fn git_revert(attempt: &Attempt<'_>, document: &Document) -> Result<Option<GitRevert>, WriteError> {
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
-    let Some(source) = options.source.filter(|_| options.mode != Mode::Commit) else { return Ok(None) };
+    if options.mode == Mode::Commit {
+        return Ok(None);
+    }
+    let Some(source) = options.source else { return Ok(None) };
     let Some(running) = directory.running_rollout(at) else { return Ok(None) };
     let origin = directory.release(at, running.version).and_then(|release| release.provenance.origin);
     if origin != Some(source) || running.digests.contains(&document.digest) {
@@ -224,7 +230,10 @@ async fn git_revert(attempt: &Attempt<'_>, document: &Document) -> Result<Option
 async fn untested_changes(attempt: &Attempt<'_>, document: &Document) -> Option<Finding> {
     const SHOWN: usize = 3;
     let Write { at, options, .. } = attempt.write;
-    let running = attempt.directory.running_rollout(at).filter(|_| options.pace == Pace::Now)?;
+    if options.pace != Pace::Now {
+        return None;
+    }
+    let running = attempt.directory.running_rollout(at)?;
     // An emergency change does not fail for a warning.
     let ids = Box::pin(rollout_changes_in(attempt, document)).await.ok()??;
     let shown = Vec::from_iter(ids.iter().take(SHOWN).map(|id| Shown(id).to_string())).join(", ")

@@ -111,7 +111,7 @@ pub(super) async fn enqueue(
         let amendment = Amendment::Enqueue(Box::new(change));
         Some(Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() })
     };
-    let facts = attempt.pins().facts(Origin::Queue).filter(|_| !drops.is_empty());
+    let facts = if drops.is_empty() { None } else { attempt.pins().facts(Origin::Queue) };
     Ok(Prepared { mutation, facts: facts.map(|facts| Facts { drops, ..facts }), receipt })
 }
 

@@ -283,8 +283,8 @@ async fn check_pins(
     let mut writer = pins.writer(Origin::Rollback);
     let undoes_newest =
         directory.release_before(at, head).is_some_and(|before| before.digest == target.digest);
-    let newest = directory.release(at, head).filter(|_| undoes_newest);
-    let is_slip = newest.is_some_and(|newest| writer.corrects_slip(&pins.all(), newest));
+    let is_slip = undoes_newest
+        && directory.release(at, head).is_some_and(|newest| writer.corrects_slip(&pins.all(), newest));
     if is_slip {
         writer.based_on = Some(head);
     }
@@ -297,7 +297,7 @@ fn served_already_as<'d>(write: &Write, directory: &'d Directory, head: Version)
     let Write { at, options, .. } = write;
     let is_settled = directory.running_rollout(at).is_none()
         && options.expect_version.is_none_or(|expected| expected == head);
-    directory.release(at, head).filter(|_| is_settled)
+    if is_settled { directory.release(at, head) } else { None }
 }
 
 fn rollback_mutation(

@@ -66,8 +66,9 @@ pub(super) fn read(reader: &mut Reader, directory: &Path) -> Option<Edge> {
 
     rules::identity(reader, None, data_dir.as_ref());
     check_listeners(reader, &serving);
-    if let Some((upstream, _)) =
-        upstream.as_ref().filter(|_| !serving.insecure && reader.are_valid(&["insecure"]))
+    if let Some((upstream, _)) = &upstream
+        && !serving.insecure
+        && reader.are_valid(&["insecure"])
     {
         encryption(reader, upstream);
     }

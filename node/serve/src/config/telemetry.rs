@@ -106,7 +106,8 @@ fn collector(
 ) -> Option<Collector> {
     let (url, key) = (url?, table.path_of("otlp_protocol"));
     let after_scheme = ["http://", "https://"].iter().find_map(|scheme| url.strip_prefix(scheme));
-    let Some(after_scheme) = after_scheme.filter(|_| is_url(&url)) else {
+    let after_scheme = if is_url(&url) { after_scheme } else { None };
+    let Some(after_scheme) = after_scheme else {
         let remedy = format!(
             "is not a collector URL: write http://host:4317, or http://host:4318 with {key} = \"http\"; credentials \
              belong in the variable OTEL_EXPORTER_OTLP_HEADERS"

@@ -154,7 +154,10 @@ fn seal(version: u8, key: &[u8], payload: &[u8]) -> Vec<u8> {
 
 fn unseal(key: &[u8], value: &[u8]) -> Option<(String, Vec<u8>)> {
     let (versioned, stored) = value.split_last_chunk()?;
-    let payload = versioned.strip_prefix(&[VERSION]).filter(|_| checksum::of([key, versioned]) == *stored)?;
+    if checksum::of([key, versioned]) != *stored {
+        return None;
+    }
+    let payload = versioned.strip_prefix(&[VERSION])?;
     Some((str::from_utf8(key).ok()?.to_owned(), payload.to_vec()))
 }
 

@@ -111,7 +111,10 @@ impl Activity {
             next: self.next,
             skipped: oldest.saturating_sub(from),
             events: self.last.iter().skip(seen).cloned().collect(),
-            counts: self.counts.as_ref().filter(|_| request.with_counts).map(|counts| counts.encode()),
+            counts: match &self.counts {
+                Some(counts) if request.with_counts => Some(counts.encode()),
+                _ => None,
+            },
             ..Default::default()
         }
     }

@@ -229,8 +229,10 @@ impl<'a> Event<'a> {
         let Exposure { gate, config, reason, lcut, config_sync_time, .. } =
             serde_json::from_str(self.metadata?.get()).ok()?;
         let is_missing = reason.is_some_and(|reason| text(reason).ends_with("Unrecognized"));
-        let missed_in =
-            lcut.or(config_sync_time).filter(|_| is_missing).and_then(|time| text(time).parse().ok());
+        let missed_in = match lcut.or(config_sync_time) {
+            Some(time) if is_missing => text(time).parse().ok(),
+            _ => None,
+        };
         Some((format!("{what}/{}", text(gate.or(config)?)), missed_in))
     }
 
@@ -244,7 +246,7 @@ impl<'a> Event<'a> {
             #[serde(borrow)]
             checks: &'a RawValue,
         }
-        let metadata = self.metadata.filter(|_| self.name == "statsig::non_exposed_checks");
+        let metadata = if self.name == "statsig::non_exposed_checks" { self.metadata } else { None };
         let metadata = metadata.and_then(|it| serde_json::from_str::<Metadata<'_>>(it.get()).ok());
         // Server Core writes the counts as JSON within a text.
         let counts: Option<BTreeMap<String, de::IgnoredAny>> =

@@ -38,16 +38,22 @@ pub fn respond_to_peers(handle: &Handle, events: Events, last_use: LastUse) {
 
 impl ActivityResponder {
     fn answer(&self, request: &ActivityRequest) -> ActivityResponse {
-        let project = request.project.parse().ok().filter(|_| request.with_served);
-        let served = project.map(|project| served(&self.catalog.view(), &project));
+        let served = match request.project.parse() {
+            Ok(project) if request.with_served => served(&self.catalog.view(), &project),
+            _ => Vec::new(),
+        };
         let last_used = |id: &u64| self.last_use.get(KeyId(id.to_be_bytes())).unwrap_or(0);
         // An empty list tells the caller that this node's times are missing.
-        let known = request.last_use_of.iter().filter(|_| self.last_use.is_restored());
+        let last_used_at_ms = if self.last_use.is_restored() {
+            request.last_use_of.iter().map(last_used).collect()
+        } else {
+            Vec::new()
+        };
         let watched = EnvironmentRef::parse(&request.project, &request.streams_of).ok();
         ActivityResponse {
             streams: watched.map(|at| self.catalog.subscribers(&at) as u64),
-            last_used_at_ms: known.map(last_used).collect(),
-            served: served.unwrap_or_default(),
+            last_used_at_ms,
+            served,
             ..self.events.answer(request)
         }
     }

@@ -119,9 +119,11 @@ impl Bodies {
 
     /// A denied edge goes on serving its copy.
     fn count_denied_edge(&self, head: &Parts) {
-        let token = crate::auth::bearer(&head.headers)
-            .filter(|_| head.uri.path() == "/meridian.relay.v1.RelayService/Follow");
-        let key = token.and_then(|token| self.access.ended_key(token, Asker::Edge));
+        let is_edge = head.uri.path() == "/meridian.relay.v1.RelayService/Follow";
+        let key = match crate::auth::bearer(&head.headers) {
+            Some(token) if is_edge => self.access.ended_key(token, Asker::Edge),
+            _ => None,
+        };
         self.access.count_denial(key.as_ref(), &head.headers, crate::auth::origin(&head.extensions));
     }
 

@@ -201,9 +201,11 @@ impl Feed for NativeFeed {
     async fn prepare(&mut self, visible: &Visible<'_>, access: &Access) -> Result<(), Status> {
         // The first message is not spared, because the client may have its version from a key with other targets.
         let is_spared = self.position.begun && visible.has_same_payload(Held::Version(self.position.version));
-        self.document = match visible.served().filter(|_| !is_spared) {
-            Some(served) => self.encoder.encode(visible, served, self.position.version, access).await?,
-            None => None,
+        self.document = match visible.served() {
+            Some(served) if !is_spared => {
+                self.encoder.encode(visible, served, self.position.version, access).await?
+            }
+            _ => None,
         };
         Ok(())
     }

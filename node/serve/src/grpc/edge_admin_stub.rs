@@ -25,8 +25,10 @@ pub(super) fn add(
 ) -> Routes {
     let stub = service_fn(move |request: Request| {
         let is_operator = bearer(request.headers()).and_then(|token| access.auth.identify(token)).is_some();
-        let endpoint = upstream.endpoint().filter(|_| is_operator || !access.auth.hides_names());
-        let such_as = endpoint.map(|endpoint| format!(", such as {endpoint}")).unwrap_or_default();
+        let such_as = match upstream.endpoint() {
+            Some(endpoint) if is_operator || !access.auth.hides_names() => format!(", such as {endpoint}"),
+            _ => String::new(),
+        };
         let text =
             format!("this is an edge or an agent, which serves only reads: ask a cluster member{such_as}");
         ready(Ok(status::because(Code::FailedPrecondition, reason::EDGE, text).into_http::<Body>()))

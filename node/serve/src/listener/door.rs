@@ -205,7 +205,9 @@ impl Door {
         } else {
             return Ok(());
         };
-        let evicted = evicted.filter(|_| !trial::has(Bug::LobbyGoesInOrderOfArrival));
+        if trial::has(Bug::LobbyGoesInOrderOfArrival) {
+            return Err(shortage);
+        }
         let id = *evicted.and_then(|slot| self.lobby.get(slot)).ok_or(shortage)?;
         self.vacate(id);
         let connection = self.connection(id);

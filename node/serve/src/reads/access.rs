@@ -137,7 +137,8 @@ impl Access {
         let kind = key.map_or(KeyKind::Service, |key| key.kind);
         let reads_history = key.is_none_or(|key| !key.no_history);
         // An agent's release is the payload already.
-        let Some(targets) = key.and_then(|key| key.targets.clone()).filter(|_| !self.auth.is_agent()) else {
+        let targets = if self.auth.is_agent() { None } else { key.and_then(|key| key.targets.clone()) };
+        let Some(targets) = targets else {
             return Ok((Visible::whole(view, reader, kind).with_history(reads_history), stamp));
         };
         let bound = Box::pin(Visible::bound(view, reader, kind, targets, at_least_version, &self.payloads));

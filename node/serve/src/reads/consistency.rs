@@ -192,7 +192,9 @@ impl ConsistencyChecker {
     pub(crate) async fn catch_up_unless_stale(&self) -> Result<(), String> {
         let staleness = self.replica.staleness();
         // A node that has just started may only lack its first proof.
-        if let Some(staleness) = staleness.filter(|_| !self.stamper.0.freshness.is_current(staleness)) {
+        if !self.stamper.0.freshness.is_current(staleness)
+            && let Some(staleness) = staleness
+        {
             return Err(format!("it may have missed the last {} s", staleness.as_secs()));
         }
         self.replica.barrier(LINEARIZABLE_TIMEOUT).await.map(drop).map_err(|why| why.to_string())

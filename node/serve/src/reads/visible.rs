@@ -88,7 +88,7 @@ impl<'a> Visible<'a> {
     }
 
     fn release(&self, version: Version) -> Option<&Arc<Release>> {
-        self.directory().release(self.at, version).filter(|_| !self.hides(version))
+        if self.hides(version) { None } else { self.directory().release(self.at, version) }
     }
 
     pub(crate) fn environment(&self) -> &'a EnvironmentRef {

@@ -121,7 +121,7 @@ impl Server {
     pub(super) fn config(&self, protocols: &[&[u8]], asks: bool) -> Result<ServerConfig, Error> {
         let builder =
             ServerConfig::builder_with_provider(provider()).with_safe_default_protocol_versions()?;
-        let clients = self.clients.clone().filter(|_| asks);
+        let clients = if asks { self.clients.clone() } else { None };
         let resumes = clients.is_none();
         let builder = match clients {
             Some(clients) => builder.with_client_cert_verifier(clients),

@@ -524,7 +524,7 @@ impl Clients {
             counts.key = *id;
             counts.is_canary = ledger.is_canary;
             let failed = counts.baseline.as_ref().map_or(0, |baseline| baseline.failed);
-            let since = ledger.trial_since().filter(|_| failed > counts.interrupted);
+            let since = if failed > counts.interrupted { ledger.trial_since() } else { None };
             // No thread may hold two ledgers.
             drop(ledger);
             if since.is_some_and(|since| {

@@ -126,7 +126,9 @@ impl Edges {
         let is_asked = |it: &UptakeQuestion| asked.contains(&(it.environment.as_str(), it.version));
         for edge in &mut edges {
             let is_present = edge.age_ms < AWAY_MS;
-            edge.denials.retain(|_| is_present);
+            if !is_present {
+                edge.denials.clear();
+            }
             edge.versions.retain(|it| is_present && it.question.as_ref().is_some_and(is_asked));
         }
         edges

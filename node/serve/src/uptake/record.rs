@@ -261,7 +261,7 @@ impl Stream {
 
     /// Its rejection of this version. A version that leaves its payload as it is cannot be the cause of one.
     pub(super) fn rejection(&self, version: Version) -> Option<&str> {
-        self.rejected.as_deref().filter(|_| self.document >= version)
+        if self.document >= version { self.rejected.as_deref() } else { None }
     }
 
     /// A sick client counts only once it has accepted the version.

@@ -172,8 +172,11 @@ impl Roster {
     }
 
     pub(super) fn refused(&mut self, address: IpAddr, what: Refused, now: u64) {
-        let known = self.refused.get(&address).filter(|_| what == Refused::Request);
-        self.add_refusal(address, known.map_or(0, |(known, _)| known.has), now + REFUSED_MS);
+        let has = match self.refused.get(&address) {
+            Some((known, _)) if what == Refused::Request => known.has,
+            _ => 0,
+        };
+        self.add_refusal(address, has, now + REFUSED_MS);
     }
 
     /// Keeps a later refusal of the address.

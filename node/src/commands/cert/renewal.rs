@@ -64,9 +64,11 @@ pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewa
         check_replaceable(&files.certificate)?;
         check_replaceable(&files.key)?;
         let mut names = issued.names;
-        for name in public_names.iter().filter(|_| kind == Kind::Public) {
-            if !names.contains(name) {
-                names.push(name.clone());
+        if kind == Kind::Public {
+            for name in public_names {
+                if !names.contains(name) {
+                    names.push(name.clone());
+                }
             }
         }
         certificates.push(Renewed { files, names, days: days.unwrap_or(issued.days), kind });

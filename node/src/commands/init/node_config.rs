@@ -56,9 +56,11 @@ impl NodeConfig<'_> {
                 writeln!(text, "seeds = {seeds:?}\ntoken = \"{token}\"")?;
             }
         }
-        for founder in self.founders.iter().filter(|_| is_founder) {
-            writeln!(text, "\n[[founders]]\n{}", identity(founder))?;
-            writeln!(text, "peer = \"{}\"\ngrpc = \"{}\"", founder.peer(), founder.grpc())?;
+        if is_founder {
+            for founder in self.founders.iter() {
+                writeln!(text, "\n[[founders]]\n{}", identity(founder))?;
+                writeln!(text, "peer = \"{}\"\ngrpc = \"{}\"", founder.peer(), founder.grpc())?;
+            }
         }
         Ok(text)
     }

@@ -374,8 +374,10 @@ impl State {
     /// token for several counts in the share of the first, whose operators can make such records at will.
     fn about_token(&self, action: &str, id: KeyId, projects: &[Name], detail: String) -> Record {
         let record = plain(action, id.to_string(), detail);
-        let first = projects.iter().min().filter(|_| self.directory.has_shares());
-        let first = first.map(Name::to_string).unwrap_or_default();
+        let first = match projects.iter().min() {
+            Some(first) if self.directory.has_shares() => first.to_string(),
+            _ => String::new(),
+        };
         if projects.len() == 1 {
             Record { project: first, ..record }
         } else {

@@ -134,8 +134,10 @@ impl State {
             self.directory.find_project(project)?;
         }
         // One deleted environment of a rule must not keep its people out of the others.
-        for at in operator.narrowing.environments.iter().filter(|_| operator.signed_in.is_none()) {
-            self.directory.find_environment(at)?;
+        if operator.signed_in.is_none() {
+            for at in &operator.narrowing.environments {
+                self.directory.find_environment(at)?;
+            }
         }
         self.refuse_taken(&operator.hash)?;
         self.make_room_for(&operator, changes)?;
@@ -155,7 +157,7 @@ impl State {
         if ends_at_ms.is_some() {
             self.make_room_for(&old, changes)?;
         }
-        let kept_end_ms = old.expires_at_ms.filter(|_| old.keeps_end);
+        let kept_end_ms = if old.keeps_end { old.expires_at_ms } else { None };
         let new = Operator {
             hash: successor.hash,
             expires_at_ms: successor.expires_at_ms().into_iter().chain(kept_end_ms).min(),

@@ -122,7 +122,9 @@ impl State {
 
     /// The clock may go back, so that a new leader corrects a predecessor whose clock ran ahead.
     pub(super) fn tick(&mut self, time_ms: u64, changes: &mut Changes) {
-        if let Some(clock_ms) = self.directory.clock_ms.filter(|_| self.directory.is_jump(time_ms)) {
+        if let Some(clock_ms) = self.directory.clock_ms
+            && self.directory.is_jump(time_ms)
+        {
             self.follow_jump(clock_ms, time_ms, changes);
         }
         self.edit_row(RowKey::Clock, changes, |directory| {

@@ -90,8 +90,9 @@ pub fn judge(own: &Inspection, survivors: &[Inspection]) -> Result<Verdict, Inel
             furthest = other;
         }
     }
-    let Some(last) = furthest.last.filter(|_| !furthest.members.is_empty()) else {
-        return Err(IneligibleError::NoMembership(own.node_id));
+    let last = match furthest.last {
+        Some(last) if !furthest.members.is_empty() => last,
+        _ => return Err(IneligibleError::NoMembership(own.node_id)),
     };
     // Only the furthest one's membership counts: the others' may be older.
     if let Some(stranger) = inspected.iter().find(|id| !furthest.members.contains_key(*id)) {

@@ -120,7 +120,7 @@ impl Framed for EntryPayload {
 impl<T: Framed> codeq::Encode for Stored<T> {
     fn encode<W: io::Write>(&self, mut writer: W) -> io::Result<usize> {
         let body = self.0.to_message().encode_to_vec();
-        let length = u32::try_from(body.len()).ok().filter(|_| body.len() <= T::MAX_BYTES);
+        let length = u32::try_from(body.len()).ok().filter(|length| *length as usize <= T::MAX_BYTES);
         let length = length.ok_or_else(|| {
             let why = format!("a log record of {} bytes is over the limit of {}", body.len(), T::MAX_BYTES);
             io::Error::new(io::ErrorKind::InvalidInput, why)

@@ -83,7 +83,7 @@ async fn describe_rows(
     request: &ListRolloutsRequest,
     with_reach: bool,
 ) -> DescribeRolloutsResponse {
-    let awaited = rows.first().filter(|_| request.version > 0).cloned();
+    let awaited = if request.version > 0 { rows.first().cloned() } else { None };
     rows.retain(|(at, _)| !request.running || directory.running_rollout(at).is_some());
 
     let running = rows.iter().filter_map(|(at, _)| Some((at.clone(), directory.running_rollout(at)?.newest)));
@@ -94,9 +94,9 @@ async fn describe_rows(
         if with_reach || !asked.is_empty() { Some(Survey::take(caller.handle(), asked).await) } else { None };
     let survey = survey.as_ref();
 
-    let (regions, users) = match survey.filter(|_| with_reach) {
-        Some(survey) => (survey.regions(), policy_users(caller, directory)),
-        None => (BTreeMap::new(), BTreeMap::new()),
+    let (regions, users) = match survey {
+        Some(survey) if with_reach => (survey.regions(), policy_users(caller, directory)),
+        _ => (BTreeMap::new(), BTreeMap::new()),
     };
     let mut response = DescribeRolloutsResponse::default();
     for (name, policy) in
@@ -173,8 +173,10 @@ fn rows_of(caller: &Caller, directory: &Directory, project: &Name) -> Vec<(Envir
 /// The rollout that a version waits for. The lower version of a switch in the middle has none, because all regions
 /// get the switch at once.
 fn own_rollout<'a>(directory: &'a Directory, at: &EnvironmentRef, version: Version) -> Option<&'a Rollout> {
-    let is_switch = directory.release(at, version).is_some_and(|release| release.follows.is_some());
-    directory.rollout_of(at, version).filter(|_| !is_switch).map(|rollout| &**rollout)
+    if directory.release(at, version).is_some_and(|release| release.follows.is_some()) {
+        return None;
+    }
+    directory.rollout_of(at, version).map(|rollout| &**rollout)
 }
 
 /// The version that carries this one's document after the switches in the middle of its rollout.
@@ -218,7 +220,9 @@ fn environment(
 ) -> EnvironmentRollout {
     let describe = |last: &Rollout| {
         let mut rollout = wire::rollout(directory, at, last);
-        if let Some(survey) = survey.filter(|_| last.is_running()) {
+        if let Some(survey) = survey
+            && last.is_running()
+        {
             rollout.stages = (1..=last.policy.stage_count())
                 .map(|stage| Stage {
                     regions: wire::regions(&last.policy, stage),

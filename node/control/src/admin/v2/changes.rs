@@ -60,8 +60,10 @@ impl<'a> Changes<'a> {
 
     /// Like [`Self::explanation`], if the node has it without reading a document.
     pub(super) fn known_explanation(&self, id: &Id) -> Option<Arc<Explanation>> {
-        let objects = &self.caller.access().objects;
-        objects.cached_explanation(self.old, self.release, id).filter(|_| !self.is_old_gone)
+        if self.is_old_gone {
+            return None;
+        }
+        self.caller.access().objects.cached_explanation(self.old, self.release, id)
     }
 
     /// What the release did to an object. `None` if the documents cannot be compared.
@@ -72,8 +74,11 @@ impl<'a> Changes<'a> {
 
     /// Like [`Self::description`], if the node has it without reading a document.
     pub(super) fn known_description(&self, id: &Id) -> Option<String> {
+        if self.is_old_gone {
+            return None;
+        }
         let cached = self.caller.access().objects.cached_description(self.old, self.release, id);
-        cached.filter(|_| !self.is_old_gone).map(|text| text.to_string())
+        cached.map(|text| text.to_string())
     }
 
     /// Only an outline if the documents cannot be compared, because a damaged release must not hide the history.

@@ -24,11 +24,13 @@ pub(crate) fn compare(
 ) -> Result<CompareObjectsResponse, QuestionError> {
     questions::page(names.len())?;
     let named = names.iter().map(|name| objects::resolve(name, |id| from.get(id).is_some()));
-    let named = Vec::from_iter(named.collect::<Result<BTreeSet<Id>, _>>()?);
-    let all = from.objects().iter().filter(|_| named.is_empty()).map(|object| &object.id);
-    let mut pairs = Vec::from_iter(
-        named.iter().chain(all).map(|id| [Some(id.clone()), rules::counterpart(from, to, id)]),
-    );
+    let named: Vec<Id> = named.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect();
+    let pair = |id: &Id| [Some(id.clone()), rules::counterpart(from, to, id)];
+    let mut pairs: Vec<_> = if named.is_empty() {
+        from.objects().iter().map(|object| pair(&object.id)).collect()
+    } else {
+        named.iter().map(pair).collect()
+    };
     let mut response = CompareObjectsResponse::default();
     if named.is_empty() {
         let paired = BTreeSet::from_iter(pairs.iter().filter_map(|[_, other]| other.clone()));

@@ -30,7 +30,7 @@ pub(super) async fn delete(caller: &Caller, request: DeleteRequest) -> Result<De
     // A retry gets its first outcome from the log. Other refusals come here, so that they raise no state version.
     if first.is_none() || dry_run {
         before.may_delete(&owner, expect_version).map_err(|refusal| status::refusal(&refusal))?;
-        if let Some(at) = owner.at().filter(|_| !force) {
+        if !force && let Some(at) = owner.at() {
             must_be_unused(caller, &before, &at).await?;
         }
     }

@@ -182,9 +182,10 @@ async fn entry_about(
     found.as_ref().map_or("unknown", |changed| changed.edit.as_str()).clone_into(&mut entry.change);
     let explained = match subject {
         Subject::Nested { id, .. } => found.and(Some(id.clone())),
-        Subject::Id(_) | Subject::Name(_) => {
-            found.filter(|_| request.with_words || request.with_descriptions).map(|changed| changed.id)
+        Subject::Id(_) | Subject::Name(_) if request.with_words || request.with_descriptions => {
+            found.map(|changed| changed.id)
         }
+        Subject::Id(_) | Subject::Name(_) => None,
     };
     if let Some(id) = explained {
         release.provenance.action(&id).map_or("", Action::as_str).clone_into(&mut entry.action);

@@ -168,7 +168,9 @@ async fn last_changes(
     let mut last = LastChanges::default();
     let mut deadline = None;
     let mut next = Some(newest);
-    while let Some(release) = next.filter(|_| last.by_id.len() < count) {
+    while let Some(release) = next
+        && last.by_id.len() < count
+    {
         next = directory.replaced_by(at, release);
         let changes = Changes::of(caller, directory, at, release);
         let changed = match changes.known() {

@@ -73,7 +73,7 @@ pub(in crate::admin) fn describe(token: &Operator, configured: bool) -> Describe
 /// Leaves out the names of other projects, and the start of the secret.
 fn describe_in_part(token: &Operator, configured: bool, project: &Name) -> DescribedOperator {
     let admin::Operator { id, name, role, .. } = wire::operator(token, configured);
-    let only_reading = token.reading().filter(|_| !token.may_within(token.role, project));
+    let only_reading = if token.may_within(token.role, project) { None } else { token.reading() };
     let role = only_reading.map_or(role, |reading| wire::role(reading.role).into());
     let scopes = only_reading.map_or_else(|| token.scopes(), Grant::scopes);
     let scopes = scopes.into_iter().filter(|scope| scope.project() == project);

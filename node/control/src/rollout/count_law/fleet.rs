@@ -266,7 +266,9 @@ impl World {
             }
             for number in 0..self.clients.len() {
                 let client = &mut self.clients[number];
-                client.fault = client.fault.filter(|_| now_s < client.fault_until_s);
+                if now_s >= client.fault_until_s {
+                    client.fault = None;
+                }
                 if !client.has_ended
                     && client.fault != Some(Fault::Away)
                     && self.connection_of(number).is_none()

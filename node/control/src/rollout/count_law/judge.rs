@@ -72,10 +72,10 @@ impl World {
             Kind::Agent(own) if self.clients.iter().any(|it| it.agent == Some(own)) => false,
             _ => says_all_have || client.excused != self.version,
         };
-        match self.clients.iter().find(is_overlooked).filter(|_| is_complete) {
-            Some(client) => Err(self.breach(Breach::FalseAll, &count, Some(client))),
-            None => Ok(is_complete),
+        if is_complete && let Some(client) = self.clients.iter().find(is_overlooked) {
+            return Err(self.breach(Breach::FalseAll, &count, Some(client)));
         }
+        Ok(is_complete)
     }
 
     /// Whether `status` names a rejection. A node cannot know better while it holds a dead connection.

@@ -243,7 +243,7 @@ fn processes(fleet: &Fleet, rng: &mut Rng) -> Vec<Process> {
 
 /// When a process that starts at this time crashes.
 fn crash(fleet: &Fleet, start: f64, is_hit: bool, is_sick: bool, rng: &mut Rng) -> f64 {
-    let interval = fleet.poll_interval.filter(|_| !fleet.poller.is_long);
+    let interval = if fleet.poller.is_long { None } else { fleet.poll_interval };
     let got = if start >= 0.0 { start } else { interval.map_or(0.0, |it| start.rem_euclid(it)) };
     match (fleet.harm, &fleet.outage) {
         (Harm::Rejects | Harm::NeverConfirms, _) => NEVER,

@@ -292,7 +292,9 @@ fn switches(sent: &Index, served: &[Arc<Index>], pins: &[Numbered]) -> Vec<Named
             is_running_experiment(index, &object.id)
                 && index.get(&object.id).is_some_and(|it| it.enabled == Some(true))
         };
-        if let Some(patch) = abandonment(sent, object).filter(|_| served.iter().any(runs)) {
+        if let Some(patch) = abandonment(sent, object)
+            && served.iter().any(runs)
+        {
             return Some(NamedChange {
                 name: object.id.to_string(),
                 change: ObjectChange::Merge(patch.into()),

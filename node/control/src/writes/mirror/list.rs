@@ -44,7 +44,7 @@ pub(super) async fn prepare_mirrored_list(
             let left = count(&added, &removed);
             // The log checks the checksum of a change, and this that of an agreement.
             let agrees = left == sent && checksum == *expect_checksum;
-            if let Some(facts) = prepared.facts.as_mut().filter(|_| agrees) {
+            if agrees && let Some(facts) = &mut prepared.facts {
                 facts.ended_pins.extend(pin.map(|(number, _)| number));
             }
             let change =

@@ -35,9 +35,11 @@ pub(in crate::writes) async fn in_each_version(
         let mut seen = BTreeMap::new();
         for named @ NamedChange { name, change } in &changes {
             let mut ids = if follows_flag(change) { ids_of(name, &served) } else { Vec::new() };
-            ids.extend(
-                stop_of(&pins, name).filter(|_| *change == ObjectChange::Resume).map(|it| it.id.clone()),
-            );
+            if *change == ObjectChange::Resume
+                && let Some(stop) = stop_of(&pins, name)
+            {
+                ids.push(stop.id.clone());
+            }
             // An abort may remove one flag of a queued stop, which must still stop the others.
             if ids.is_empty() && !(is_from_queue && change.is_stop()) {
                 all.push(named.clone());

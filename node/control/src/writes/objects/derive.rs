@@ -103,8 +103,8 @@ pub(super) async fn derive(
         old.extend(documents.base_index(Some(&release)).await?.map(|index| (version, index)));
     }
     let resumes = Resumes::of(attempt, &changes, &pins).await?;
-    let made =
-        bases.made.map(|made| made.filter(|_| changes.iter().any(|it| it.change == ObjectChange::Resume)));
+    let is_resume = changes.iter().any(|named| named.change == ObjectChange::Resume);
+    let made = if is_resume { bases.made } else { [None; 2] };
     let made_of_newest = documents.base_index(made[0]).await?;
     let made_of_settled = documents.base_index(made[1]).await?;
     let [newest_version, settled_version] =
@@ -114,7 +114,7 @@ pub(super) async fn derive(
     let has_two_groups =
         !is_queued && directory.running_rollout(at).is_some_and(|running| !running.is_last_stage());
     // The queue sets this for its own check.
-    let read_version = bases.compared.filter(|_| attempt.queued.is_empty());
+    let read_version = if attempt.queued.is_empty() { bases.compared } else { None };
     let [newest_name, settled_name] =
         bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
             [
@@ -234,7 +234,9 @@ pub(super) async fn derive(
             let mut settled = settled.as_ref().map(|settled| edit_settled(settled, &[])).transpose()?;
             let waiting =
                 settled.as_ref().map_or_else(Vec::new, |it| resumes.waiting(&it.old, &it.new, &newest.new));
-            if let Some(settled) = settled.as_mut().filter(|_| !waiting.is_empty()) {
+            if let Some(settled) = &mut settled
+                && !waiting.is_empty()
+            {
                 if !has_resumes {
                     let what = "a resume of a flag that the running rollout changes";
                     return Err(Conflict::ResumeOff { what, way: "resume it after the rollout" }.into());

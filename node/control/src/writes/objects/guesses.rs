@@ -63,7 +63,10 @@ pub(super) async fn warnings(attempt: &Attempt<'_>, derived: &Derived) -> Vec<Fi
 fn of_staged_value(attempt: &Attempt<'_>, derived: &Derived, id: &Id) -> Option<Finding> {
     let settled = derived.draft.settled.as_ref()?;
     let pins = attempt.pins().all();
-    let pin = stop_of(&pins, id).filter(|_| known_safe_value(&settled.old, id).is_none())?;
+    let pin = stop_of(&pins, id)?;
+    if known_safe_value(&settled.old, id).is_some() {
+        return None;
+    }
     let staged = held(&settled.new, pin)?;
     let other = match force(id, None, &[&*settled.old], &pins) {
         Ok(Change::Force(other)) if other.value.json == staged.value.json => return None,

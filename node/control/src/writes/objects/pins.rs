@@ -62,7 +62,8 @@ pub(super) async fn object_facts(
     let all = pins.all();
     // The queue releases a change on one version, so the two need not agree on a stop's value.
     let is_of_newest = derived.is_queued && ids.iter().all(|id| draft.newest.new.get(id).is_some());
-    let edited = draft.settled.iter().filter(|_| !is_of_newest).chain([&draft.newest]);
+    let settled = if is_of_newest { None } else { draft.settled.as_ref() };
+    let edited = settled.into_iter().chain([&draft.newest]);
     let documents: Vec<[Arc<Index>; 2]> = edited.map(|it| [it.old.clone(), it.new.clone()]).collect();
     // It takes no turn, because a kill switch has waited for one already, and this work is smaller than that.
     let ruling = offload(move || {
@@ -77,7 +78,9 @@ pub(super) async fn object_facts(
     if let Some(facts) = &mut facts {
         counterparts::hand_over(attempt, &draft.newest.new, facts);
     }
-    if let Some(facts) = facts.as_mut().filter(|_| pins.has_resumes()) {
+    if let Some(facts) = &mut facts
+        && pins.has_resumes()
+    {
         let waiting =
             attempt.directory.pins(&attempt.write.at).filter(|(_, pin)| derived.waiting.contains(&pin.id));
         facts.leaving_pins =

@@ -88,7 +88,8 @@ pub(in crate::writes) async fn repeat_objects(
     let was_last_stage = directory.rollout_of(at, version).is_some_and(|rollout| {
         rollout.is_last_stage() && rollout.stages.last().is_some_and(|last| last.began_at_ms <= time_ms)
     });
-    receipt.release = Some(twin.filter(|_| !was_last_stage).unwrap_or(made).clone());
+    let release = if was_last_stage { made } else { twin.unwrap_or(made) };
+    receipt.release = Some(release.clone());
     pins::warn_as_recorded(&mut receipt);
     Ok(receipt)
 }

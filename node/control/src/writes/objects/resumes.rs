@@ -57,11 +57,13 @@ impl Resumes {
             let Some(pin) = stop_of(pins, &id) else { continue };
             // A stop of a flag that is off already names the release of an earlier write.
             let has_released = directory.release(at, pin.version).is_none_or(|it| it.time_ms >= pin.time_ms);
-            let release = directory.release_before(at, pin.version).filter(|_| has_released);
-            if let Some(release) = release.filter(|_| earlier.len() < MAX_EARLIER_DOCUMENTS) {
+            if has_released
+                && earlier.len() < MAX_EARLIER_DOCUMENTS
+                && let Some(release) = directory.release_before(at, pin.version)
+            {
                 earlier.insert(pin.version, attempt.documents.index_of(release).await?.ok());
             }
-            let before = earlier.get(&pin.version).cloned().flatten().filter(|_| has_released);
+            let before = if has_released { earlier.get(&pin.version).cloned().flatten() } else { None };
             let guess = match &before {
                 Some(before) => published_in(before, &id, held(before, pin).as_deref()),
                 None if has_released => Published::On,
@@ -92,9 +94,12 @@ impl Resumes {
 
     /// The flags whose stop has to stay in the `settled` document, because a resume would serve older rules there.
     pub(super) fn waiting(&self, settled: &Index, resumed: &Index, newest: &Index) -> Vec<Id> {
+        if planted("resume-into-older-rules") {
+            return Vec::new();
+        }
         let stopped = self.0.iter().filter(|(_, resume)| held(settled, &resume.pin).is_some());
         let waiting = stopped.filter(|(id, _)| has_other_form(resumed, newest, id));
-        waiting.filter(|_| !planted("resume-into-older-rules")).map(|(id, _)| id.clone()).collect()
+        waiting.map(|(id, _)| id.clone()).collect()
     }
 
     /// The flags that the `resumed` document has as they were before their stop.
@@ -248,7 +253,9 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
             "users get the rules that were stopped, because the newest version has no change of this flag";
         warnings.push(Finding::warning(rule::STOP_SAME_RULES, text.to_owned()));
     }
-    if let Some(rollout) = attempt.directory.running_rollout(at).filter(|_| derived.waiting.contains(id)) {
+    if let Some(rollout) = attempt.directory.running_rollout(at)
+        && derived.waiting.contains(id)
+    {
         let text = format!(
             "a region keeps the flag stopped until it gets the rollout of version {}, because that changes this \
              flag; an abort stops it in all regions again",

@@ -93,15 +93,18 @@ pub(super) fn describe_stops(
     let is_binding = directory.pinning(at).is_none_or(|pinning| pinning.mode != PinMode::Warn);
     let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
     let stopped = ids.iter().zip(changes).filter(|(_, change)| change.intent() == Intent::Stop);
-    let stopped = Vec::from_iter(stopped.filter(|_| attempt.write.options.mirror.is_none()));
+    let stopped = if attempt.write.options.mirror.is_none() { stopped.collect() } else { Vec::new() };
     let serves_settled = !is_queued && directory.running_rollout(at).is_some_and(|it| !it.is_last_stage());
-    let served = draft.settled.iter().filter(|_| serves_settled).chain([&draft.newest]).map(|it| &it.new);
+    let settled = if serves_settled { draft.settled.as_ref() } else { None };
+    let served = settled.into_iter().chain([&draft.newest]).map(|it| &it.new);
     let mut warnings = Vec::new();
     for (id, change) in &stopped {
         let new = facts.iter().flat_map(|facts| &facts.new_pins);
         let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
-        receipt.stops.extend(pin.filter(|_| is_binding).cloned());
+        if is_binding {
+            receipt.stops.extend(pin.cloned());
+        }
 
         let warning = |rule, message| Finding::warning(rule, message).at(Shown(id));
         if let Some(other) = served.clone().find(|it| it.is_foreign(id) && it.counterpart(id).is_none()) {

@@ -39,7 +39,10 @@ struct Tally {
 impl Search {
     /// Returns whether the halves of a refused request will go out. Otherwise its events are lost.
     pub(super) fn split(&mut self, refused: &[Span], party: Party, fruitless: &mut Fruitless) -> bool {
-        let Some(halves) = halves(refused).filter(|_| self.splits < MAX_SPLITS) else { return false };
+        if self.splits >= MAX_SPLITS {
+            return false;
+        }
+        let Some(halves) = halves(refused) else { return false };
         let is_allowed = self.has_accepted || self.splits == 0 || fruitless.allow(party);
         if is_allowed {
             self.splits += 1;

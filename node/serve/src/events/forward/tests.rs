@@ -123,9 +123,11 @@ impl FarEnd {
         let kind = events().map(|event| event.kind).max().unwrap();
         self.has_mixed_parties |= parties > 1;
         self.has_lost_user |= !request.contains(SHARED_USER);
-        for name in names.into_iter().filter(|_| kind == Kind::Good) {
-            let event = &mut self.events[name];
-            event.delays.push(event.sent_at.elapsed());
+        if kind == Kind::Good {
+            for name in names {
+                let event = &mut self.events[name];
+                event.delays.push(event.sent_at.elapsed());
+            }
         }
         kind
     }

@@ -217,6 +217,6 @@ impl Trust {
         let identity = identity.map(|(certificate_pem, key_pem)| Identity { certificate_pem, key_pem });
         let learners = learner_ca_file.as_ref().and_then(read).unwrap_or_default();
         let ca_pem = read(ca_file).map(|voters| [voters, learners].join(&b'\n'));
-        Tls { ca_pem: ca_pem.filter(|_| !uses_system_roots), identity, server_name: None }
+        Tls { ca_pem: if uses_system_roots { None } else { ca_pem }, identity, server_name: None }
     }
 }

@@ -33,8 +33,10 @@ impl Propagation {
         if let Some(reading) = reading.filter(|reading| Some(*reading) != self.last) {
             let before = self.last.replace(reading);
             measured.jumped = before.is_some_and(|before| !before.foretold(&reading));
-            let known = self.waiting.drain(..).filter(|_| before.is_some() && !measured.jumped);
-            measured.took = known.filter_map(|it| reading.since(it.published_ms, it.seen_at)).collect();
+            let waiting = self.waiting.drain(..);
+            if before.is_some() && !measured.jumped {
+                measured.took = waiting.filter_map(|it| reading.since(it.published_ms, it.seen_at)).collect();
+            }
         }
         // These releases may have arrived on either side of the jump.
         if !measured.jumped {

@@ -120,7 +120,7 @@ impl Tally {
         let add = |answers: &Answers| {
             let answer = if is_good { &answers.good } else { &answers.failed };
             answer.fetch_add(1, Relaxed);
-            if let Some(took) = took.filter(|_| is_good) {
+            if is_good && let Some(took) = took {
                 let latency = if is_fast(took) { &answers.fast } else { &answers.slow };
                 latency.fetch_add(1, Relaxed);
             }
@@ -148,7 +148,9 @@ impl Tally {
     /// Counts the response to an operator. `Unavailable` is left out, because time without a leader is
     /// counted separately.
     pub(crate) fn operated(&self, code: Code) {
-        if let Some(is_good) = is_good(code).filter(|_| code != Code::Unavailable) {
+        if code != Code::Unavailable
+            && let Some(is_good) = is_good(code)
+        {
             self.0.operators[usize::from(is_good)].fetch_add(1, Relaxed);
         }
     }

@@ -167,7 +167,7 @@ mod tests {
     use crate::config::Sampling;
 
     fn first(sampler: &Sampler, kind: Kind, requests: usize) -> usize {
-        (0..requests).filter(|_| sampler.is_first(kind)).count()
+        (0..requests).map(|_| usize::from(sampler.is_first(kind))).sum()
     }
 
     #[test]

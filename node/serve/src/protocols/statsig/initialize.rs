@@ -95,7 +95,8 @@ async fn respond(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let targets = visible.directory().key(reader.holder.hash()).and_then(|key| key.targets.clone());
     let address = call.from.map(|from| from.ip());
     let user_agent = call.head.headers.get(USER_AGENT).and_then(|it| it.to_str().ok()).map(str::to_owned);
-    let country = access.evaluations.countries().of_proxy(&call.head.headers).filter(|_| call.is_forwarded);
+    let country =
+        if call.is_forwarded { access.evaluations.countries().of_proxy(&call.head.headers) } else { None };
     let at = reader.environment.clone();
     let access = access.clone();
     let is_quick = engine.is_quick() && request.prefetched.is_empty();

@@ -164,7 +164,10 @@ fn holdout_conditions(parts: &[Part<'_>]) -> Result<BTreeSet<String>, serde_json
         |entity: &RawValue| serde_json::from_str::<String>(entity.get()).is_ok_and(|it| it == "holdout");
     let gates = part("feature_gates").into_iter().flat_map(|gates| &gates.specs);
     let holdouts = names(gates.filter(|(_, gate)| gate.entity.is_some_and(is_holdout)))?;
-    let Some(conditions) = part("condition_map").filter(|_| !holdouts.is_empty()) else {
+    if holdouts.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let Some(conditions) = part("condition_map") else {
         return Ok(BTreeSet::new());
     };
     let asks_holdout = |condition: Object<'_>| {

@@ -99,7 +99,10 @@ impl Events {
                 Next::Nothing
             });
         }
-        let Some(base) = held.base(visible, access.replica.catalog()).filter(|_| !is_due) else {
+        if is_due {
+            return Ok(Next::AllFeatures);
+        }
+        let Some(base) = held.base(visible, access.replica.catalog()) else {
             return Ok(Next::AllFeatures);
         };
         let text = self.shape.cached_changes(&access.renderings, &base, served, Coding::Identity).await?;
@@ -165,7 +168,10 @@ impl Feed for Events {
             self.refresh.schedule(now);
         }
         let served = served(visible)?;
-        let position = self.held.filter(|_| is_refresh).unwrap_or(Position::new(self.scope, &served.release));
+        let position = match self.held {
+            Some(held) if is_refresh => held,
+            _ => Position::new(self.scope, &served.release),
+        };
         // The Python SDK is ready only after the first of these names.
         let name =
             if self.held.replace(position).is_none() { "unleash-connected" } else { "unleash-updated" };

@@ -43,7 +43,10 @@ impl Clients {
 
     /// A client renews its key after one denial. The status would go on warning of it, because it calls no roll.
     pub(in crate::uptake) fn end_denials_of(&self, name: u64, at: &EnvironmentRef) {
-        let named = self.denied.try_read().filter(|_| name != 0).map(|denied| denied.named(name));
+        if name == 0 {
+            return;
+        }
+        let named = self.denied.try_read().map(|denied| denied.named(name));
         for client in named.into_iter().flatten() {
             if self.index.read().key(at, client.key).is_some() {
                 self.denied.write().remove(&client);

@@ -97,7 +97,7 @@ pub(super) async fn release(client: &Client, record: &AuditRecord) -> Result<Opt
 }
 
 fn version(record: &AuditRecord) -> Option<u64> {
-    record.after_version.filter(|_| record.after_version > record.before_version)
+    if record.after_version > record.before_version { record.after_version } else { None }
 }
 
 fn joined(parts: &[&str]) -> String {

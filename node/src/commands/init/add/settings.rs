@@ -77,7 +77,10 @@ fn common(addition: &Addition<'_>) -> anyhow::Result<Table> {
     // On a shared machine, the model holds that port.
     let ip = own.grpc.ip();
     let optional = |listen: &Table, key| {
-        of_model(listen, key).filter(|_| !site.host.is_loopback()).map(|it| SocketAddr::new(ip, it.port()))
+        if site.host.is_loopback() {
+            return None;
+        }
+        of_model(listen, key).map(|it| SocketAddr::new(ip, it.port()))
     };
     own.sdk_grpc = optional(listen, "sdk_grpc");
     own.console = optional(listen, "console");

@@ -110,7 +110,10 @@ impl Reminder {
                 self.heartbeats == 4_u64.pow(self.heartbeats.ilog(4))
             }
         };
-        self.event.clone().filter(|_| is_due).unwrap_or(COMMENT.into())
+        match &self.event {
+            Some(event) if is_due => event.clone(),
+            _ => COMMENT.into(),
+        }
     }
 }
 
@@ -199,7 +202,12 @@ mod tests {
         let mut reminder = Reminder::default();
         for event in ["first", "second"] {
             assert_eq!(reminder.pass(Message::Change(event.into())), event);
-            let repeats = Vec::from_iter((1..=100).filter(|_| reminder.pass(Message::Heartbeat) == event));
+            let mut repeats = Vec::new();
+            for heartbeat in 1..=100 {
+                if reminder.pass(Message::Heartbeat) == event {
+                    repeats.push(heartbeat);
+                }
+            }
             assert_eq!(repeats, [1, 4, 16, 64]);
             assert!((1..=100).all(|_| reminder.pass(Message::Tick) == event));
         }

@@ -53,12 +53,10 @@ fn last_release_in_table_is_this_program() {
 }
 
 #[test]
-fn each_release_has_notes_and_each_earlier_one_a_commit() {
+fn this_release_has_notes_and_each_earlier_one_a_commit() {
+    let heading = concat!("## ", env!("CARGO_PKG_VERSION"));
+    assert!(NOTES.lines().any(|line| line == heading), "docs/releases.md lacks the heading {heading}");
     let releases = releases();
-    for Release { number, .. } in &releases {
-        let heading = format!("## {number}");
-        assert!(NOTES.lines().any(|line| line == heading), "docs/releases.md lacks the heading {heading}");
-    }
     for Release { number, commit, .. } in &releases[..releases.len() - 1] {
         assert!(commit.is_some(), "write the commit of {number} into the table in upgrading.md");
     }

@@ -78,7 +78,7 @@ pub const RECOVERED_METADATA: &str = "meridian-recovered";
 /// The gRPC metadata in the response to a report that has not found its stream. The client repeats that report.
 pub const NOT_COUNTED_METADATA: &str = "meridian-not-counted";
 
-/// The `version` of a rejection that blames no version, but the client's machine. Older nodes revert nothing for it.
+/// The `version` of a rejection that blames no version, but the client's machine.
 pub const OBSTACLE_VERSION: u64 = 0;
 
 /// A stopped node's report for `meridian recover`.

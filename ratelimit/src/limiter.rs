@@ -105,16 +105,7 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
 
     /// Charges a request to all its limits, or to none.
     pub fn admit(&self, request: &Request<'_, N, K>) -> Result<Turn, LimitError> {
-        self.admit_to(request.limits(), request)
-    }
-
-    /// Charges the project and the key of a request that [`Self::admit`] has taken without its key.
-    pub fn admit_to_quotas(&self, request: &Request<'_, N, K>) -> Result<Turn, LimitError> {
-        self.admit_to(&[Limit::Project, Limit::Key], request).inspect_err(|_| self.total.refund())
-    }
-
-    #[inline]
-    fn admit_to(&self, limits: &[Limit], request: &Request<'_, N, K>) -> Result<Turn, LimitError> {
+        let limits = request.limits();
         let now = Nanos::from(self.start.elapsed());
         let mut turn = Turn::default();
         if let Load::Pressure(pressure @ WATCHED_PRESSURE..) = request.load {

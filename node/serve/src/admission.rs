@@ -126,10 +126,6 @@ impl Admission {
         }))
     }
 
-    pub(crate) fn limiter(&self) -> &limiter::Limiter<Name, KeyId> {
-        &self.0.limits
-    }
-
     pub fn traffic(&self) -> &Arc<Traffic> {
         &self.0.traffic
     }

@@ -123,11 +123,6 @@ impl Traffic {
         self.windows.lock().current.add(None, peer, Counts { refused: 1, ..Counts::default() });
     }
 
-    pub(crate) fn refusals_at(&self, limit: Limit) -> u64 {
-        let count = |demand| self.refusals.get_or_create(&labels(demand, limit)).get();
-        count(Demand::Light) + count(Demand::Heavy)
-    }
-
     /// The refused and the heaviest keys, in that order.
     pub(crate) fn report(&self, max_keys: usize) -> NodeTraffic {
         let windows = self.windows.lock();

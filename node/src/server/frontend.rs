@@ -225,7 +225,7 @@ impl Frontend {
             requests: self.requests.clone(),
             uptake,
             agents: Agents::default(),
-            evaluations: Evaluations::within(&self.derived, self.evaluation_metrics.clone()),
+            evaluations: Evaluations::new(&self.derived, self.evaluation_metrics.clone()),
             reviews: Reviews::new(&self.derived, &config.countries),
             replica,
         })

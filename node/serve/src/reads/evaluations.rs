@@ -85,12 +85,7 @@ fn charge((digest, _): &(Digest, TypeId), entry: &Entry) -> Charge {
 }
 
 impl Evaluations {
-    /// Has a budget of its own.
-    pub fn new(metrics: Metrics) -> Self {
-        Self::within(&Derived::default(), metrics)
-    }
-
-    pub fn within(derived: &Derived, metrics: Metrics) -> Self {
+    pub fn new(derived: &Derived, metrics: Metrics) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             engines: Arc::new(Table::new(derived, charge)),

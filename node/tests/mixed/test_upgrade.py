@@ -2,6 +2,8 @@
 
 import hashlib
 import json
+import re
+import subprocess
 import threading
 from collections import defaultdict
 from functools import partial
@@ -24,6 +26,10 @@ def download(server, key):
     response = request(server.http, f"/v2/download_config_specs/{key}.json")
     assert response.status == 200, f"{server.log.stem}: {response.text}"
     return response.headers["meridian-digest"], response.text
+
+
+def state_version(program):
+    return int(re.search(r"state (\d+)", subprocess.check_output([program, "--version"], text=True))[1])
 
 
 def read_file(path):
@@ -51,7 +57,7 @@ def test_upgrade_and_downgrade_during_a_rollout_lose_nothing(binary, words, tmp_
 
     def start_clients(name, program, region, upstreams):
         endpoints = ",".join(node.grpc for node in upstreams)
-        home = ["--region", region] if program == new else []
+        home = ["--region", region]
         agent, file = Node.agent(operators[program], tmp_path / f"agent-{name}", key, endpoints), tmp_path / f"{name}.json"
         agent.configure(limits=NO_SHEDDING)
         agent.command += home
@@ -63,7 +69,6 @@ def test_upgrade_and_downgrade_during_a_rollout_lose_nothing(binary, words, tmp_
             readers[region, f"follow-{name}"] = partial(read_file, file)
 
     for release, program in ("old", old), ("new", new):
-        # An older node serves its own region's version to everyone, so the later region's clients avoid the first stage.
         for region, upstreams in (EARLY, nodes), (LATE, nodes[1:]):
             name = f"{release}-{region}"
             start_clients(name, program, region, upstreams)
@@ -113,16 +118,18 @@ def test_upgrade_and_downgrade_during_a_rollout_lose_nothing(binary, words, tmp_
         roll(old, stop)
         roll(new, stop)
         admin = operators[new]
-        # The first stage's node now holds the rollout back from clients that name a later region.
+        # The first stage's node holds the rollout back from clients that name a later region.
         start_clients("failed-over", new, LATE, nodes[:1])
-        assert "upgrade-needed" in admin.call("upgrade", "finish", "--output=json", code=1).stderr
+        if state_version(old) < state_version(new):
+            assert "upgrade-needed" in admin.call("upgrade", "finish", "--output=json", code=1).stderr
         for name in f"old-{EARLY}", f"old-{LATE}":
             with sampling:
                 edges[name].command[0] = new
                 edges[name].restart()
         # A node counts an older edge for ten seconds after its last report.
         finish = partial(admin.call, "upgrade", "finish", code=None)
-        until(lambda: "raised the state version" in finish().stdout, "the nodes forget the older edges", interval_s=1)
+        until(lambda: finish().returncode == 0, "the nodes forget the older edges", interval_s=1)
+        assert admin.run("upgrade", "finish")["state_version"] == state_version(new)
         sample()
         with sampling:
             in_first_stage = [(name, text) for (region, name), seen in samples.items() if region == LATE for _, text in seen]

@@ -87,7 +87,7 @@ pub const INSPECTION: u32 = 1;
 /// A client's cache file with the last known config.
 pub const CONFIG_CACHE: u32 = 1;
 
-/// Drops the mark that Windows programs put before UTF-8. JSON parsers refuse it, and editors do not show it.
+/// For a document that is stored or sent over gRPC, which must be UTF-8. Files go through [`crate::text`].
 pub fn without_byte_order_mark(file: &[u8]) -> &[u8] {
     file.strip_prefix("\u{feff}".as_bytes()).unwrap_or(file)
 }

@@ -16,7 +16,7 @@
 //! with `default()`, and assign fields.
 //!
 //! The messages between nodes and on disk, in `raft` and `relay`, are promised only as bytes: old and new nodes talk, and old
-//! data opens. Their Rust types gain fields in any release. The module `bounds` is internal too.
+//! data opens. Their Rust types gain fields in any release. The modules `bounds` and `text` are internal too.
 
 #![forbid(unsafe_code)]
 
@@ -27,6 +27,8 @@ pub mod documents;
 pub mod formats;
 pub mod reason;
 pub mod rule;
+#[doc(hidden)]
+pub mod text;
 
 pub use meridian::admin::v1 as admin;
 pub use meridian::admin::v2 as admin_v2;

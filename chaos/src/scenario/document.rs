@@ -4,7 +4,8 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
-use meridian_client::proto::formats::{DocumentFormat, without_byte_order_mark};
+use meridian_client::proto::formats::DocumentFormat;
+use meridian_client::proto::text;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
@@ -49,15 +50,15 @@ impl DocumentFile {
             }
         };
         let path = dir.join(file);
-        let bytes = std::fs::read(&path).with_context(|| {
+        let text = text::read_file(&path).with_context(|| {
             format!(
                 "cannot read the document {} (its path is relative to the scenario's file)",
                 path.display()
             )
         })?;
-        let bytes = Bytes::copy_from_slice(without_byte_order_mark(&bytes));
+        let bytes = Bytes::from(text);
         serde_json::from_slice::<serde::de::IgnoredAny>(&bytes)
-            .with_context(|| format!("the document {} is not JSON in UTF-8", path.display()))?;
+            .with_context(|| format!("the document {} is not JSON", path.display()))?;
         Ok(Document { name: file.display().to_string(), format, bytes })
     }
 }

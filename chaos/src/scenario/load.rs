@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use anyhow::Context as _;
+use meridian_client::proto::text;
 use tempfile::TempDir;
 
 use super::{Document, DocumentFile, Scenario};
@@ -31,14 +32,14 @@ impl Scenario {
 
     fn read(own: Location) -> anyhow::Result<Self> {
         let path = &own.path;
-        let text = std::fs::read_to_string(path).with_context(|| {
+        let text = text::read_file(path).with_context(|| {
             format!(
-                "cannot read {} (name a TOML file in UTF-8, or a scenario of `meridian-chaos list`)",
+                "cannot read {} (name a TOML file, or a scenario of `meridian-chaos list`)",
                 path.display()
             )
         })?;
         let invalid = || format!("{} is not a valid scenario", path.display());
-        let mut scenario = Self::parse(text.trim_start_matches('\u{feff}')).with_context(invalid)?;
+        let mut scenario = Self::parse(&text).with_context(invalid)?;
         scenario.name = Self::name_of(&path.to_string_lossy());
         let files = match &scenario.files_of {
             Some(other) if is_file(other) => Location::of(&path.with_file_name(other).to_string_lossy())?,

@@ -10,6 +10,7 @@ use std::time::{Duration, Instant};
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 use meridian_client::tls::Identity;
 use meridian_client::{Client, Endpoint, Error, Options, Resolver, Secret, Tls, forward};
+use meridian_proto::text;
 use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use meridian_serve::tls::settings::{PeerTls, Settings};
@@ -72,7 +73,7 @@ fn tls(peers: Option<&PeerTls>) -> Tls {
     let Some(PeerTls { certificate_file, key_file, ca_file, .. }) = peers else { return Tls::default() };
     // The client's error names what is missing.
     let [certificate_pem, key_pem, mut ca_pem] =
-        [certificate_file, key_file, ca_file].map(|path| std::fs::read(path).unwrap_or_default());
+        [certificate_file, key_file, ca_file].map(|path| text::read_pem(path).unwrap_or_default());
     ca_pem.extend_from_slice(system_roots().as_bytes());
     Tls { ca_pem: Some(ca_pem), identity: Some(Identity { certificate_pem, key_pem }), server_name: None }
 }

@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::{env, fmt};
 
+use meridian_client::proto::text;
 use meridian_client::{Endpoint, Error, Secret};
 use serde::{Deserialize, Serialize};
 
@@ -124,14 +125,13 @@ impl Contexts {
 
     pub(crate) fn load(&self, name: &ContextName) -> Result<Context, Error> {
         let path = self.file(name);
-        let text = match fs::read_to_string(&path) {
+        let text = match text::read_file(&path) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => return Err(self.unknown(name)),
             text => text.map_err(|error| cannot("read", &path, &error))?,
         };
         let broken = |why: &str| invalid(format!("context {name} in {} is unusable: {why}", path.display()));
         // The error's full text quotes the line, which may hold a token.
-        let mut context: Context =
-            toml::from_str(text.trim_start_matches('\u{feff}')).map_err(|error| broken(error.message()))?;
+        let mut context: Context = toml::from_str(&text).map_err(|error| broken(error.message()))?;
         context.check().map_err(|why| broken(&why))?;
         let Context { ca, client_certificate, client_key, token_file, .. } = &mut context;
         for path in [ca, client_certificate, client_key, token_file].into_iter().flatten() {
@@ -182,14 +182,14 @@ impl Contexts {
     pub(crate) fn selected(&self) -> Result<Option<ContextName>, Error> {
         use io::ErrorKind::{NotADirectory, NotFound, PermissionDenied};
         let path = self.selection();
-        let text = match fs::read_to_string(&path) {
+        let text = match text::read_file(&path) {
             // A service may run with the home directory of another user.
             Err(error) if matches!(error.kind(), NotFound | NotADirectory | PermissionDenied) => {
                 return Ok(None);
             }
             text => text.map_err(|error| cannot("read", &path, &error))?,
         };
-        let name = Some(text.trim_start_matches('\u{feff}').trim()).filter(|name| !name.is_empty());
+        let name = Some(text.trim()).filter(|name| !name.is_empty());
         name.map(str::parse).transpose().map_err(|why| invalid(format!("{}: {why}", path.display())))
     }
 

@@ -7,6 +7,7 @@ use std::fmt;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use meridian_client::proto::text;
 use meridian_client::tls::{self, Identity};
 use meridian_client::{Client, Error, Tls};
 use tokio::signal::unix::{SignalKind, signal};
@@ -118,6 +119,6 @@ fn contents(tls: &Tls) -> [Option<&Vec<u8>>; 3] {
 }
 
 fn read(what: &'static str, path: &Path) -> Result<Vec<u8>, tls::Error> {
-    std::fs::read(path)
+    text::read_pem(path)
         .map_err(|error| tls::Error::Pem { what, why: format!("cannot read {}: {error}", path.display()) })
 }

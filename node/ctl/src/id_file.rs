@@ -45,15 +45,16 @@ struct Doubted {
 /// Reads this file, or stdin for `-`.
 pub(crate) fn read(path: &str) -> Result<IdFile, CommandError> {
     let name = if path == "-" { "stdin" } else { path };
-    let bytes = input::file(path, MAX_FILE_BYTES)?;
-    let bytes =
-        bytes.ok_or_else(|| format!("it has more than {MAX_FILE_BYTES} bytes: split it over several lists"));
-    bytes.and_then(|bytes| parse(name, &bytes, MAX_IDS_PER_LIST)).map_err(|why| {
+    let refused = |why: String| {
         CommandError::new(Kind::DocumentRefused, why)
             .about(name)
             .reason("invalid-id-list")
             .hint("nothing was changed; export only the ids, as text, one per line. An id that is really written so needs double quotes")
-    })
+    };
+    let text = input::text_file(path, MAX_FILE_BYTES, refused)?.ok_or_else(|| {
+        refused(format!("it has more than {MAX_FILE_BYTES} bytes: split it over several lists"))
+    })?;
+    parse(name, &text, MAX_IDS_PER_LIST).map_err(refused)
 }
 
 impl IdFile {
@@ -77,8 +78,8 @@ impl IdFile {
     }
 }
 
-fn parse(name: &str, bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
-    let ids = lines(bytes)?.map(|(number, line)| match id(line) {
+fn parse(name: &str, text: &str, max_ids: usize) -> Result<IdFile, String> {
+    let ids = lines(text).map(|(number, line)| match id(line) {
         Ok(id) => Ok((number, id)),
         Err(why) => Err(format!("line {number} is not an id, because {why}: {:?}", beginning(line))),
     });
@@ -129,17 +130,7 @@ fn parse(name: &str, bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
 }
 
 /// The lines that have content, with their numbers.
-fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = (u64, &str)>, String> {
-    let text = match bytes {
-        [0xff, 0xfe, ..] | [0xfe, 0xff, ..] | [_, 0, ..] | [0, ..] => {
-            Err("it is UTF-16: save it as UTF-8".to_owned())
-        }
-        [b'P', b'K', 3, 4, ..] => Err("it is a workbook or a zip archive: save one column as CSV".to_owned()),
-        _ => str::from_utf8(bytes).map_err(|error| {
-            let line = bytes[..error.valid_up_to()].split(|byte| *byte == b'\n').count();
-            format!("line {line} is not UTF-8: save the file as UTF-8")
-        }),
-    }?;
+fn lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
     // Excel's "CSV (Macintosh)" ends lines with a carriage return.
     let lines = text.split(if text.contains('\n') { '\n' } else { '\r' });
     // Concatenated files have a byte order mark each.
@@ -147,7 +138,7 @@ fn lines(bytes: &[u8]) -> Result<impl Iterator<Item = (u64, &str)>, String> {
     // A spreadsheet adds empty cells for the columns that it has once used.
     let lines = lines.map(|(number, line)| (number, line.trim_end_matches([',', ';'])));
     // In a file of one column, pandas and sqlite3 write an empty cell as two quotes.
-    Ok(lines.filter(|(_, line)| !matches!(*line, "" | "\"\"")))
+    lines.filter(|(_, line)| !matches!(*line, "" | "\"\""))
 }
 
 fn id(line: &str) -> Result<Cow<'_, str>, &'static str> {
@@ -186,6 +177,11 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
 
+    fn parse_bytes(bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
+        let text = meridian_client::proto::text::decode(bytes).map_err(|error| error.to_string())?;
+        parse("ids", &text, max_ids)
+    }
+
     #[test]
     fn id_file_as_people_save_it_gives_its_ids() {
         for (text, ids) in [
@@ -199,14 +195,14 @@ mod tests {
             ("1001,\n,\n1002;;", &["1001", "1002"]),
             ("1234567890123450\n1234567890123451", &["1234567890123450", "1234567890123451"]),
         ] {
-            let file = parse("ids", text.as_bytes(), 2).unwrap();
+            let file = parse("ids", text, 2).unwrap();
             assert_eq!((file.ids, file.warnings), (ids.iter().collect(), Vec::new()), "{text:?}");
         }
     }
 
     #[test]
     fn id_file_keeps_doubtful_ids_and_warns_once_for_each_kind() {
-        let file = parse("ids", b"user_id\n\n1001.0\n1002.0\n\"1.2E+15\"\n", 9).unwrap();
+        let file = parse("ids", "user_id\n\n1001.0\n1002.0\n\"1.2E+15\"\n", 9).unwrap();
         assert_eq!(file.ids, ["user_id", "1001.0", "1002.0", "1.2E+15"].iter().collect());
         assert_eq!(file.summary(), r#"read 4 ids from ids: first "user_id", last "1.2E+15""#);
         assert_eq!(
@@ -221,7 +217,7 @@ mod tests {
 
     #[test]
     fn id_file_warns_of_any_word_above_numbers() {
-        let warnings = |text: &str| parse("ids", text.as_bytes(), 9).unwrap().warnings.len();
+        let warnings = |text: &str| parse("ids", text, 9).unwrap().warnings.len();
         assert_eq!(["Kundennummer\n1\n2", "ann\nbob\n2", "ann"].map(warnings), [1, 0, 0]);
     }
 
@@ -242,12 +238,13 @@ mod tests {
             (b"<<<<<<< HEAD", "merge conflict"),
             (b"[\"a\"]", "JSON"),
             (&[b'a'; 257], "more than 256 bytes"),
-            (b"\xff\xfea\0", "UTF-16"),
+            (b"a\0\n\0", "UTF-16 without a byte order mark"),
+            (b"a\n\"b\0\"", "line 2 has a NUL"),
             (b"a\nJ\xf6rg", "line 2 is not UTF-8"),
-            (b"PK\x03\x04", "workbook"),
+            (b"PK\x03\x04\x14\0", "workbook"),
             (b"a\nb\nc", "it has 3 ids, and a list holds 2"),
         ] {
-            let why = parse("ids", bytes, 2).unwrap_err();
+            let why = parse_bytes(bytes, 2).unwrap_err();
             assert!(why.contains(expected), "{expected}: {why}");
         }
     }

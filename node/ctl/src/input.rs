@@ -4,12 +4,12 @@ mod kubernetes;
 mod yaml;
 
 use std::fs::File;
-use std::io::{self, Read};
+use std::io::{self, ErrorKind, Read};
 
 use bytes::Bytes;
 use meridian_client::Secret;
-use meridian_client::proto::formats::{MAX_LARGE_DOCUMENT_BYTES, without_byte_order_mark};
-use meridian_client::proto::reason;
+use meridian_client::proto::formats::MAX_LARGE_DOCUMENT_BYTES;
+use meridian_client::proto::{reason, text};
 
 use crate::error::{CommandError, Kind};
 use crate::format::DocumentFormat;
@@ -25,8 +25,13 @@ const MAX_PLAN_BYTES: u64 = 256 << 20;
 
 /// The document in this file, or on stdin for `-`, as the cluster will store it.
 pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, CommandError> {
-    let read = if format.is_opaque() { exact_file } else { file };
-    converted(path, read(path, MAX_DOCUMENT_BYTES)?.ok_or_else(|| too_large(path))?, format)
+    let document = if format.is_opaque() {
+        exact_file(path, MAX_DOCUMENT_BYTES).map_err(|error| unreadable(path, &error))?
+    } else {
+        text_file(path, MAX_DOCUMENT_BYTES, |why| refused(format!("{path:?}: {why}")))?
+            .map(String::into_bytes)
+    };
+    converted(path, document.ok_or_else(|| too_large(path))?, format)
 }
 
 /// Converts YAML and Kubernetes resources, if the format takes them. `path` names the document in errors.
@@ -50,7 +55,7 @@ pub(crate) fn converted(
     (json.len() as u64 <= MAX_DOCUMENT_BYTES).then(|| json.into()).ok_or_else(|| too_large(path))
 }
 
-fn refused(message: String) -> CommandError {
+pub(crate) fn refused(message: String) -> CommandError {
     CommandError::new(Kind::DocumentRefused, message).reason(reason::INVALID_DOCUMENT)
 }
 
@@ -61,35 +66,49 @@ fn too_large(path: &str) -> CommandError {
 
 /// Reads the output of `plan --output json` from a file, or from stdin for `-`.
 pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, CommandError> {
-    let text = file(path, MAX_PLAN_BYTES)?.ok_or_else(|| {
+    let text = text_file(path, MAX_PLAN_BYTES, |why| CommandError::local(format!("{path:?}: {why}")))?;
+    let text = text.ok_or_else(|| {
         CommandError::local(format!("{path:?} is over {MAX_PLAN_BYTES} bytes: is it a plan?"))
     })?;
-    if text.starts_with(b"\xff\xfe") {
-        let message = format!("{path:?} is UTF-16, as `>` writes it in Windows PowerShell");
-        return Err(CommandError::local(message).hint("save it as UTF-8"));
-    }
-    serde_json::from_slice(&text).map_err(|error| {
+    serde_json::from_str(&text).map_err(|error| {
         CommandError::local(format!("{path:?} is not a plan: {error}")).hint(
             "make one with `meridian plan DIR --output json`; it says nothing when the command line is wrong",
         )
     })
 }
 
-/// Like [`exact_file`], without a byte order mark.
-pub(crate) fn file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, CommandError> {
-    Ok(exact_file(path, limit)?.map(|bytes| without_byte_order_mark(&bytes).to_vec()))
+/// Reads a file, or stdin for `-`. Returns `None` if its text exceeds `limit` bytes. `not_text` makes the error for a
+/// file that cannot be decoded, because the exit code depends on what the file is for.
+pub(crate) fn text_file(
+    path: &str,
+    limit: u64,
+    not_text: impl FnOnce(String) -> CommandError,
+) -> Result<Option<String>, CommandError> {
+    match open(path).and_then(|from| text::read(from, limit)) {
+        Ok(text) => Ok(Some(text)),
+        Err(error) if error.kind() == ErrorKind::FileTooLarge => Ok(None),
+        Err(error) if error.kind() == ErrorKind::InvalidData => Err(not_text(error.to_string())),
+        Err(error) => Err(unreadable(path, &error)),
+    }
 }
 
-/// Reads a file, or stdin for `-`. Returns `None` if it exceeds `limit` bytes.
-fn exact_file(path: &str, limit: u64) -> Result<Option<Vec<u8>>, CommandError> {
-    let bytes = match path {
-        "-" => take(io::stdin().lock(), limit),
-        path => File::open(path).and_then(|file| take(file, limit)),
-    };
-    bytes.map_err(|error| {
-        CommandError::local(format!("cannot read {path:?}: {error}"))
-            .hint("name a file that exists and that you may read, or - for stdin")
+/// Like [`text_file`], but byte for byte.
+fn exact_file(path: &str, limit: u64) -> io::Result<Option<Vec<u8>>> {
+    let mut bytes = Vec::new();
+    open(path)?.take(limit + 1).read_to_end(&mut bytes)?;
+    Ok((bytes.len() as u64 <= limit).then_some(bytes))
+}
+
+fn open(path: &str) -> io::Result<Box<dyn Read>> {
+    Ok(match path {
+        "-" => Box::new(io::stdin().lock()),
+        path => Box::new(File::open(path)?),
     })
+}
+
+fn unreadable(path: &str, error: &io::Error) -> CommandError {
+    CommandError::local(format!("cannot read {path:?}: {error}"))
+        .hint("name a file that exists and that you may read, or - for stdin")
 }
 
 /// A secret given on the command line, or on stdin for `-`.
@@ -97,19 +116,9 @@ pub(crate) fn secret(given: &Secret) -> Result<Secret, CommandError> {
     if given.expose() != "-" {
         return Ok(given.clone());
     }
-    let read = take(io::stdin().lock(), MAX_SECRET_BYTES)
+    let text = text::read(io::stdin().lock(), MAX_SECRET_BYTES)
         .map_err(|error| CommandError::local(format!("cannot read the secret from stdin: {error}")))?;
-    let text = read.and_then(|bytes| String::from_utf8(without_byte_order_mark(&bytes).to_vec()).ok());
-    let text = text.ok_or_else(|| {
-        CommandError::local("the input is not a secret: it is too long, or not text in UTF-8")
-    })?;
     Ok(text.trim().into())
-}
-
-fn take(from: impl Read, limit: u64) -> io::Result<Option<Vec<u8>>> {
-    let mut bytes = Vec::new();
-    from.take(limit + 1).read_to_end(&mut bytes)?;
-    Ok((bytes.len() as u64 <= limit).then_some(bytes))
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
 
+use meridian_client::proto::text;
 use meridian_client::{Error, Secret};
 use tokio::io::AsyncReadExt as _;
 use tokio::process::Command;
@@ -74,11 +75,8 @@ async fn run(command: &str) -> Result<Vec<u8>, String> {
 
 /// The error never quotes the bytes.
 fn one_token(bytes: &[u8]) -> Result<Secret, String> {
-    if bytes.starts_with(b"\xff\xfe") || bytes.starts_with(b"\xfe\xff") {
-        return Err("gives UTF-16: save the token as UTF-8".to_owned());
-    }
-    let text = Secret::from(String::from_utf8_lossy(bytes).into_owned());
-    match text.trimmed() {
+    let text = text::decode(bytes).map_err(|error| format!("gives no text: {error}"))?;
+    match text.trim() {
         "" => Err("gives no token".to_owned()),
         token if token.bytes().all(|byte| byte.is_ascii_graphic()) && (bytes.len() as u64) < MAX_BYTES => {
             Ok(token.into())
@@ -100,12 +98,13 @@ mod tests {
         for saved in ["op-1", "op-1\n", "op-1\r\n", "\u{feff}op-1\r\n\r\n", "  op-1 "] {
             assert_eq!(one_token(saved.as_bytes()), Ok("op-1".into()), "{saved:?}");
         }
+        assert_eq!(one_token(b"\xff\xfeo\0p\0\r\0\n\0"), Ok("op".into()));
         let endless = vec![b'x'; MAX_BYTES as usize];
         for (saved, why) in [
             (&b"\n"[..], "no token"),
             (b"op-1\nop-2", "one line"),
             (b"token: op-1", "one line"),
-            (b"\xff\xfeo\0p\0", "UTF-16"),
+            (b"o\0p\0", "UTF-16 without a byte order mark"),
             (&endless, "more than a token"),
         ] {
             assert!(one_token(saved).is_err_and(|error| error.contains(why)), "{why}");

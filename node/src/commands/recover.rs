@@ -2,12 +2,12 @@
 //!
 //! Works offline on the data of stopped nodes, and changes nothing without the confirmation phrase.
 
-use std::fs;
 use std::io::{self, BufRead as _, IsTerminal as _, Write as _};
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail, ensure};
 use clap::{Args, Subcommand};
+use meridian_proto::text::read_file;
 use meridian_replication::offline::recovery::{Inspection, Recovered, Stopped, Verdict, judge, retired_by};
 
 use super::continuation::Floor;
@@ -100,8 +100,8 @@ fn open(data_dir: &Path) -> anyhow::Result<Stopped> {
 }
 
 fn read(path: &Path) -> anyhow::Result<Inspection> {
-    let read = fs::read(path).map_err(anyhow::Error::from);
-    read.and_then(|bytes| Ok(serde_json::from_slice(&bytes)?)).with_context(|| {
+    let read = read_file(path).map_err(anyhow::Error::from);
+    read.and_then(|text| Ok(serde_json::from_str(&text)?)).with_context(|| {
         format!(
             "{} is not an inspection: make it with `meridian recover inspect --output json`",
             path.display()

@@ -29,6 +29,7 @@ mod disks;
 mod doctor;
 mod drills;
 mod edge;
+mod encodings;
 mod evaluation;
 mod event_delivery;
 mod exposure;

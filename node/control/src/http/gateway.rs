@@ -20,8 +20,8 @@ use meridian_api::views::FindingView;
 use meridian_flags::findings::rule;
 use meridian_model::Role;
 use meridian_proto::admin::Finding;
-use meridian_proto::formats::without_byte_order_mark;
 use meridian_proto::reason;
+use meridian_proto::text;
 use meridian_replication::platform::offload;
 use meridian_serve::auth;
 use meridian_serve::http::refusal::Refusal;
@@ -164,7 +164,7 @@ impl Query {
     }
 }
 
-/// Reads and parses a body of any content type, without the byte order mark of Windows.
+/// Reads and parses a body of any content type.
 pub(super) async fn read<T: Send + 'static>(
     body: Body,
     max_bytes: usize,
@@ -179,7 +179,7 @@ pub(super) async fn read<T: Send + 'static>(
         Err(error) if error.is::<LengthLimitError>() => return Err(too_large()),
         Err(error) => return Err(Status::unavailable(format!("the body did not arrive: {error}"))),
     };
-    let parsed = offload(move || parse(without_byte_order_mark(&bytes)));
+    let parsed = offload(move || -> anyhow::Result<T> { Ok(parse(text::decode(&bytes)?.as_bytes())?) });
     let parsed = parsed.await.map_err(interrupted)?;
     parsed.map_err(|error| {
         Status::invalid_argument(format!("the body is not the expected JSON in UTF-8: {error}"))

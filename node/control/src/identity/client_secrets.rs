@@ -1,17 +1,18 @@
 //! The secrets of the clients at issuers. They are files of a node, because the log and the backups hold no readable secret.
 
 use std::fs::File;
-use std::io::{ErrorKind, Read as _};
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 
 use meridian_client::Secret;
 use meridian_model::Name;
+use meridian_proto::text;
 use meridian_replication::platform::offload;
 
 use super::IdentityError;
 
 /// Far above any secret. It bounds the read of a wrong file.
-const MAX_BYTES: usize = 4 << 10;
+const MAX_BYTES: u64 = 4 << 10;
 
 pub(crate) struct ClientSecrets {
     directory: Option<PathBuf>,
@@ -38,17 +39,14 @@ pub(super) fn place(issuer: &Name) -> String {
 }
 
 fn read_file(path: &Path) -> Result<Option<Secret>, String> {
-    let mut bytes = Vec::new();
-    match File::open(path).and_then(|file| file.take(MAX_BYTES as u64).read_to_end(&mut bytes)) {
+    let text = match File::open(path).and_then(|file| text::read(file, MAX_BYTES)) {
         Err(error) if error.kind() == ErrorKind::NotFound => return Ok(None),
-        Err(error) => return Err(format!("cannot be read: {error}")),
-        Ok(_) => {}
-    }
-    let text = Secret::from(String::from_utf8_lossy(&bytes).into_owned());
-    let secret = text.trimmed();
+        read => read.map_err(|error| format!("cannot be read: {error}"))?,
+    };
+    let secret = text.trim();
     let is_one_line = secret.bytes().all(|byte| (b' '..=b'~').contains(&byte));
-    if secret.is_empty() || !is_one_line || bytes.len() == MAX_BYTES {
-        return Err("must hold only the client secret, on one line and in UTF-8".to_owned());
+    if secret.is_empty() || !is_one_line {
+        return Err("must hold only the client secret, on one line".to_owned());
     }
     Ok(Some(secret.into()))
 }

@@ -1,13 +1,13 @@
 //! The configuration of an edge: a node's serving settings plus an upstream.
 
 use std::collections::BTreeMap;
-use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 
 use meridian_client::tls::Identity;
 use meridian_client::{Endpoint, Options};
 use meridian_model::Name;
+use meridian_proto::text;
 use meridian_replication::Profile;
 
 use super::parse::ListItem;
@@ -167,7 +167,7 @@ fn read_upstream(root: &mut Table<'_>, directory: &Path) -> Option<(Options, Ups
     let server_name = table.find("server_name");
     let [ca, certificate, key] = files.clone().map(|(_, path)| Some(directory.join(path?)));
     let [ca_pem, certificate_pem, key_pem] = files.map(|(key, path)| {
-        let read = fs::read(directory.join(path?));
+        let read = text::read_pem(directory.join(path?));
         read.map_err(|error| table.refuse(key, format!("cannot be read: {error}"))).ok()
     });
     if !table.are_valid(&["ca_file", "certificate_file", "key_file", "server_name", "token", "token_file"]) {

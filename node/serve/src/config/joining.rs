@@ -2,12 +2,12 @@
 
 use std::collections::BTreeMap;
 use std::fs::File;
-use std::io::Read as _;
 use std::net::SocketAddr;
 use std::ops::RangeInclusive;
 use std::path::{Path, PathBuf};
 
 use meridian_model::Name;
+use meridian_proto::text;
 
 use super::parse::{TokenHash, parse_token};
 use super::reader::{Reader, Table};
@@ -84,10 +84,8 @@ pub(super) fn read_token_and_file(
 pub fn token_in(path: &Path) -> Result<Secret, String> {
     /// Bounds the read in case the path names a device or a log.
     const MAX_FILE_BYTES: u64 = 4 << 10;
-    let mut text = String::new();
-    let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_string(&mut text));
-    read.map_err(|error| format!("cannot be read: {error}"))?;
-    parse_token(text.trim_start_matches('\u{feff}').trim())
+    let read = File::open(path).and_then(|file| text::read(file, MAX_FILE_BYTES));
+    parse_token(read.map_err(|error| format!("cannot be read: {error}"))?.trim())
 }
 
 pub(super) struct Identity<'a> {

@@ -1,11 +1,11 @@
 //! Merges the sources of a configuration. Each value keeps its origin.
 
 use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use figment::value::{Dict, Map, Value};
 use figment::{Figment, Metadata, Profile, Provider, util};
+use meridian_proto::text;
 
 use super::error::ConfigError;
 use super::schema::{self, SettingSchema};
@@ -123,20 +123,9 @@ fn is_configuration(name: &str) -> bool {
 
 fn read_file(path: &Path) -> Result<Layer, ConfigError> {
     let shown = path.display();
-    let unreadable = |error| ConfigError::source(&shown, format!("cannot be read: {error}"));
-    let mut text = String::new();
-    File::open(path)
-        .and_then(|file| file.take(MAX_FILE_BYTES + 1).read_to_string(&mut text))
-        .map_err(unreadable)?;
-    if text.len() as u64 > MAX_FILE_BYTES {
-        return Err(ConfigError::source(
-            &shown,
-            format!("is over {MAX_FILE_BYTES} bytes: is it the configuration?"),
-        ));
-    }
-    // Windows programs begin a file with a byte order mark.
-    let text = text.trim_start_matches('\u{feff}');
-    let parsed = if is_json(path, text) { parse_json(text) } else { parse_toml(text) };
+    let read = File::open(path).and_then(|file| text::read(file, MAX_FILE_BYTES));
+    let text = read.map_err(|error| ConfigError::source(&shown, format!("cannot be read: {error}")))?;
+    let parsed = if is_json(path, &text) { parse_json(&text) } else { parse_toml(&text) };
     let settings = parsed.map_err(|problem| ConfigError::source(&shown, problem))?;
     Layer::new(Metadata::from(shown.to_string(), path), settings)
 }

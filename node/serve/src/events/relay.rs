@@ -12,8 +12,8 @@ use axum::http::header::{AUTHORIZATION, CONTENT_ENCODING, CONTENT_TYPE};
 use axum::http::{HeaderMap, HeaderName, HeaderValue, StatusCode};
 use bytes::Bytes;
 use futures::StreamExt as _;
-use meridian_client::Secret;
 use meridian_model::EnvironmentRef;
+use meridian_proto::text;
 use parking_lot::Mutex;
 use reqwest::Client;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
@@ -214,9 +214,9 @@ pub(super) fn is_web_page(response: &reqwest::Response) -> bool {
 
 /// Reads the file for each request, so that an operator can replace the key without a restart.
 pub(super) async fn read_key(file: &std::path::Path) -> Result<HeaderValue, String> {
-    let key = tokio::fs::read_to_string(file).await;
-    let key = Secret::from(key.map_err(|error| format!("cannot read {}: {error}", file.display()))?);
-    let mut key = HeaderValue::from_str(key.trimmed())
+    let unreadable = |error| format!("cannot read {}: {error}", file.display());
+    let bytes = tokio::fs::read(file).await.map_err(unreadable)?;
+    let mut key = HeaderValue::from_str(text::decode(&bytes).map_err(unreadable)?.trim())
         .map_err(|_| format!("{} has more than one line of text", file.display()))?;
     key.set_sensitive(true);
     Ok(key)

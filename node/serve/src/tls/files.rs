@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
+use meridian_proto::text;
 use rustls::RootCertStore;
 use rustls::pki_types::pem::{Error as PemError, PemObject as _};
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
@@ -46,7 +47,8 @@ impl File {
         if bytes.len() as u64 > MAX_FILE_BYTES {
             return Err(self.wrong(format!("is over {MAX_FILE_BYTES} bytes: is it a PEM file?")));
         }
-        Ok(bytes)
+        // PEM may have remarks in any encoding between its sections.
+        Ok(text::decode_lossy(&bytes).into_owned().into_bytes())
     }
 
     /// Returns at least one certificate.

@@ -5,6 +5,7 @@ use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
 use meridian_client::bundle::Signer;
+use meridian_proto::text;
 use meridian_replication::platform::offload;
 
 use crate::tls::FileError;
@@ -26,5 +27,5 @@ pub fn read(setting: &'static str, path: &Path) -> Result<Signer, FileError> {
     let mut pem = Vec::new();
     let read = File::open(path).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut pem));
     read.map_err(|error| wrong(format!("cannot be read: {error}")))?;
-    Signer::from_pem(&pem).map_err(|error| wrong(error.to_string()))
+    Signer::from_pem(text::decode_lossy(&pem).as_bytes()).map_err(|error| wrong(error.to_string()))
 }

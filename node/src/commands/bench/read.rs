@@ -13,6 +13,7 @@ use meridian_load::connection::{Target, Tls};
 use meridian_load::document::Document;
 use meridian_load::flood::{Flood, Running, Schedule};
 use meridian_load::report::Report;
+use meridian_proto::text;
 use tokio::net::lookup_host;
 use tokio::task::block_in_place;
 
@@ -166,7 +167,7 @@ pub(super) async fn flood(global: &Global, args: FloodArgs) -> anyhow::Result<()
 
 impl FloodArgs {
     async fn flood(&self, options: &Options) -> anyhow::Result<Flood> {
-        let read = |file| std::fs::read_to_string(file).with_context(|| format!("cannot read {file:?}"));
+        let read = |file| text::read_file(file).with_context(|| format!("cannot read {file:?}"));
         let more_keys = self.more_keys.as_ref().map(read).transpose()?.unwrap_or_default();
         let keys = [self.key.expose()].into_iter().chain(more_keys.split_whitespace());
         let requests: Result<Vec<_>, _> = keys.map(|key| Request::read(key, self.since)).collect();

@@ -20,6 +20,7 @@ use std::{fs, str};
 
 use anyhow::{Context as _, Result, anyhow, bail};
 use meridian_model::Name;
+use meridian_proto::text;
 use meridian_serve::config::ClientCertificates;
 use rustls::pki_types::ServerName;
 use tempfile::NamedTempFile;
@@ -214,7 +215,7 @@ pub(super) fn check_replaceable(path: &Path) -> Result<()> {
 }
 
 pub(super) fn read(path: &Path) -> Result<String> {
-    match fs::read_to_string(path) {
+    match text::read_file(path) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => {
             bail!(
                 "there is no {}: name the directory that `meridian init` or `meridian cert create` wrote, with the \

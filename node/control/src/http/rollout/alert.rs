@@ -4,7 +4,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use axum::body::Body;
 use http_body_util::BodyExt as _;
-use meridian_proto::formats::without_byte_order_mark;
+use meridian_proto::text;
 use meridian_replication::platform::offload;
 use serde_json::Value;
 
@@ -32,7 +32,7 @@ impl Alert {
         let bytes =
             tokio::time::timeout(BODY_TIMEOUT, collect(body)).await.ok().flatten().unwrap_or_default();
         let read = offload(move || {
-            let text = String::from_utf8_lossy(without_byte_order_mark(&bytes));
+            let text = text::decode_lossy(&bytes);
             Self::of(serde_json::from_str(&text).unwrap_or_default())
         });
         let sent = read.await.unwrap_or(Ok(Self::default()))?;

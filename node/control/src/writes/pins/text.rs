@@ -3,6 +3,7 @@
 use std::ops::Range;
 use std::time::Instant;
 
+use meridian_proto::formats::without_byte_order_mark;
 use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline};
 
 /// Whether `next` has a block of lines as it was `before` a change, and not as it was `after` that change.
@@ -23,7 +24,7 @@ pub(super) fn undoes(before: &[u8], after: &[u8], next: &[u8], deadline: Instant
 
 /// Without what an editor changes by itself: line endings, trailing spaces and a byte order mark.
 fn lines(text: &[u8]) -> Vec<&[u8]> {
-    let text = text.strip_prefix("\u{feff}".as_bytes()).unwrap_or(text);
+    let text = without_byte_order_mark(text);
     text.trim_ascii_end().split(|byte| *byte == b'\n').map(<[u8]>::trim_ascii_end).collect()
 }
 

@@ -19,6 +19,7 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use meridian_client::proto::admin::Quota;
+use meridian_client::proto::text;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
@@ -259,9 +260,7 @@ fn policies(path: &Path) -> Result<Vec<Definition>, CommandError> {
 }
 
 fn settings<T: DeserializeOwned>(path: &Path, hint: &str) -> Result<T, CommandError> {
-    let bytes = fs::read(path).map_err(|error| invalid(path, &error.to_string()))?;
-    let cause = if bytes.starts_with(b"\xff\xfe") { "is UTF-16" } else { "is not UTF-8" };
-    let text = String::from_utf8(bytes).map_err(|_| invalid(path, cause).hint("save it as UTF-8"))?;
+    let text = text::read_file(path).map_err(|error| invalid(path, &error.to_string()))?;
     toml::from_str(&text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
         let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();
@@ -401,7 +400,8 @@ mod tests {
             (&b"[a]\r\nstage = ['x']"[..], "line 2: unknown field `stage`"),
             (b"[a]\nbake = '1m'", "[a]: it has no stages"),
             (b"[a]\nstages = ['x']\nbake = '0s'", "[a]: "),
-            (b"\xff\xfe[\0", "is UTF-16"),
+            (b"\xff\xfe[\0a\0]\0", "[a]: it has no stages"),
+            (b"[a]\n# K\xf6ln", "line 2 is not UTF-8"),
         ] {
             fs::write(directory.path().join(POLICY_FILE), text).unwrap();
             let problem = read(directory.path()).unwrap_err().text();

@@ -37,8 +37,8 @@ struct Entry {
 pub(super) fn read(path: &Path) -> Result<Vec<(EnvironmentName, Source)>, CommandError> {
     let name = path.to_string_lossy();
     let wrong = |text: String| CommandError::new(Kind::Usage, text).about(&name);
-    let text = input::file(&name, MAX_BYTES)?.and_then(|bytes| String::from_utf8(bytes).ok());
-    let text = text.ok_or_else(|| wrong("it is too long, or not UTF-8".to_owned()))?;
+    let text =
+        input::text_file(&name, MAX_BYTES, wrong)?.ok_or_else(|| wrong("it is too long".to_owned()))?;
     // The whole error would quote a line, which may have a misplaced key.
     let file: File = toml::from_str(&text).map_err(|error| {
         let line = error.span().map_or(1, |span| text[..span.start].matches('\n').count() + 1);

@@ -12,7 +12,8 @@ use flate2::read::MultiGzDecoder;
 use meridian_api::provider::root_cause;
 use meridian_client::Secret;
 use meridian_client::proto::admin_v2::{MirrorSource, MirrorState};
-use meridian_client::proto::formats::{MAX_LARGE_DOCUMENT_BYTES, without_byte_order_mark};
+use meridian_client::proto::formats::MAX_LARGE_DOCUMENT_BYTES;
+use meridian_client::proto::text;
 use reqwest::header::{
     CONTENT_ENCODING, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, RETRY_AFTER,
 };
@@ -308,8 +309,9 @@ pub(super) async fn body(mut response: Response, max_bytes: Option<usize>) -> Re
         bytes =
             tokio::task::spawn_blocking(move || gunzip(&bytes, max_bytes)).await.map_err(Failure::new)??;
     }
-    let bytes = Bytes::from(bytes);
-    Ok(bytes.slice_ref(without_byte_order_mark(&bytes)))
+    let text = text::decode(&bytes)
+        .map_err(|_| Failure::new("the source gives something other than text in UTF-8"))?;
+    Ok(text.into_owned().into())
 }
 
 fn gunzip(packed: &[u8], max_bytes: usize) -> Result<Vec<u8>, Failure> {
@@ -337,8 +339,8 @@ fn parse_url(address: &str, vendor: &Vendor) -> Result<Url, CommandError> {
 
 fn read_text(path: &Path) -> Result<String, CommandError> {
     let text =
-        input::file(&path.to_string_lossy(), MAX_FILE_BYTES)?.and_then(|bytes| String::from_utf8(bytes).ok());
-    text.ok_or_else(|| usage(format!("{path:?} is too long, or not UTF-8")))
+        input::text_file(&path.to_string_lossy(), MAX_FILE_BYTES, |why| usage(format!("{path:?}: {why}")))?;
+    text.ok_or_else(|| usage(format!("{path:?} is too long")))
 }
 
 fn usage(text: impl Into<String>) -> CommandError {

@@ -7,13 +7,12 @@ use std::io::{self, Write};
 use bytes::Bytes;
 use meridian_client::proto::admin::ObjectChange;
 use meridian_client::proto::admin::object_change::Change;
-use meridian_client::proto::reason;
 use serde::Deserializer as _;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde_json::Value;
 use serde_json::value::RawValue;
 
-use crate::error::{CommandError, Kind};
+use crate::error::CommandError;
 use crate::input;
 use crate::names::EnvironmentName;
 use crate::text::clean_json;
@@ -45,20 +44,11 @@ pub(super) struct File {
 }
 
 pub(super) fn read(path: &str, change: fn(Bytes) -> Change) -> Result<File, CommandError> {
-    let refused = |problem: &str, hint: &str| {
-        CommandError::new(Kind::DocumentRefused, format!("{path:?} {problem}"))
-            .reason(reason::INVALID_DOCUMENT)
-            .hint(hint)
-    };
-    let text = input::file(path, MAX_FILE_BYTES)?;
+    let refused = |problem: &str, hint: &str| input::refused(format!("{path:?} {problem}")).hint(hint);
+    let text = input::text_file(path, MAX_FILE_BYTES, |why| input::refused(format!("{path:?}: {why}")))?;
     let text = text.ok_or_else(|| {
         refused(&format!("holds more than {MAX_FILE_BYTES} bytes"), "change fewer objects in one command")
     })?;
-    if text.starts_with(b"\xff\xfe") || text.starts_with(b"\xfe\xff") {
-        return Err(refused("is UTF-16, as `>` writes it in Windows PowerShell", "save it as UTF-8"));
-    }
-    let text = String::from_utf8(text)
-        .map_err(|_| refused("is not UTF-8, perhaps Windows-1252", "save it as UTF-8"))?;
     let mut reader = serde_json::Deserializer::from_str(&text);
     let request = reader.deserialize_map(Changes(change)).and_then(|request| reader.end().map(|()| request));
     let form = r#"write {"TYPE/NAME": {…}}, as `meridian object get` prints it without --output json"#;

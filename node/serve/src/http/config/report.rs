@@ -8,7 +8,7 @@ use axum::response::{IntoResponse, Response};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_model::Version;
 use meridian_proto::config::ReportConfigRequest;
-use meridian_proto::formats::without_byte_order_mark;
+use meridian_proto::text;
 use meridian_ratelimit::request::Purpose;
 use serde::Deserialize;
 use serde_json::Map;
@@ -60,9 +60,10 @@ async fn read(body: Body) -> Result<Report, Refusal> {
         let text = format_args!("the body is larger than {MAX_BODY_BYTES} bytes");
         Refusal::new(StatusCode::PAYLOAD_TOO_LARGE, text, "shorten `rejected` to one line")
     })?;
+    let body = body.to_bytes();
     // A map first, because serde would also take an array for a struct.
     let fields: Map<_, _> =
-        serde_json::from_slice(without_byte_order_mark(&body.to_bytes())).map_err(malformed)?;
+        serde_json::from_str(&text::decode(&body).map_err(malformed)?).map_err(malformed)?;
     Report::deserialize(fields).map_err(malformed)
 }
 

@@ -12,6 +12,7 @@ use futures::stream::{FuturesUnordered, StreamExt as _};
 use meridian_client::proto::config::GetConfigRequest;
 use meridian_client::tls::Identity;
 use meridian_client::{Client, Endpoint, Error, Options, Secret, Tls};
+use meridian_proto::text;
 use meridian_replication::platform::offload;
 use meridian_replication::{Handle, ListedMember};
 use tokio::time::Instant;
@@ -212,7 +213,7 @@ impl Trust {
         let Some(PeerTls { certificate_file, key_file, ca_file, learner_ca_file }) = &self.peers else {
             return Tls::default();
         };
-        let read = |path| std::fs::read(path).ok();
+        let read = |path| text::read_pem(path).ok();
         let identity = read(certificate_file).zip(read(key_file));
         let identity = identity.map(|(certificate_pem, key_pem)| Identity { certificate_pem, key_pem });
         let learners = learner_ca_file.as_ref().and_then(read).unwrap_or_default();

@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
 use meridian_model::Name;
+use meridian_proto::text;
 use toml::{Table, Value};
 
 use super::super::site::{Host, PORTS_PER_NODE, host_and_port};
@@ -44,7 +45,7 @@ pub(super) fn nodes(directory: &Path) -> anyhow::Result<Vec<KnownNode>> {
 
 /// Does not load the file as a node would, because the files that it names may exist only on the node's machine.
 fn read(file: &Path) -> anyhow::Result<KnownNode> {
-    let settings: Table = fs::read_to_string(file)?.trim_start_matches('\u{feff}').parse()?;
+    let settings: Table = text::read_file(file)?.parse()?;
     let text = |key| settings.get(key).and_then(Value::as_str).with_context(|| format!("it has no {key}"));
     let id = settings.get("node_id").and_then(Value::as_integer).context("it has no node_id")?;
     let founders = settings.get("founders").and_then(Value::as_array);

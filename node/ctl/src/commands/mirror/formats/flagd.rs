@@ -55,8 +55,10 @@ fn authorized(source: &SourceClient<'_>, method: Method, url: Url) -> RequestBui
 async fn read_file(url: &Url) -> Result<Download, Failure> {
     let path = url.to_file_path().map_err(|()| Failure::new("the URL names no file: write file:///PATH"))?;
     let read = || {
-        let bytes = input::file(&path.to_string_lossy(), MAX_LARGE_DOCUMENT_BYTES as u64);
-        bytes.map_err(|error| Failure::new(error.message))?.ok_or_else(Failure::too_large)
+        let name = path.to_string_lossy();
+        let not_text = |why| input::refused(format!("{name:?}: {why}"));
+        let text = input::text_file(&name, MAX_LARGE_DOCUMENT_BYTES as u64, not_text);
+        text.map_err(|error| Failure::new(error.message))?.ok_or_else(Failure::too_large)
     };
     let content = read()?;
     tokio::time::sleep(SETTLE_TIME).await;

@@ -2,10 +2,9 @@
 
 use std::time::Duration;
 
-use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use rustls::server::ParsedCertificate;
-use rustls::{CertificateError, Error, RootCertStore};
+use x509_parser::parse_x509_certificate;
+use x509_parser::time::ASN1Time;
 
 /// Warnings begin two weeks before expiry, so that they outlast a holiday.
 pub const SOON: Duration = Duration::from_secs(14 * 86_400);
@@ -35,26 +34,13 @@ pub(super) struct Validity {
 }
 
 impl Validity {
-    /// Takes the period from the verifier's errors for extreme times, which avoids a second X.509 parser.
     pub(super) fn of(certificate: &CertificateDer<'_>) -> Option<Self> {
-        let parsed = ParsedCertificate::try_from(certificate).ok()?;
-        let at = |seconds| {
-            let time = UnixTime::since_unix_epoch(Duration::from_secs(seconds));
-            let verified =
-                verify_server_cert_signed_by_trust_anchor(&parsed, &RootCertStore::empty(), &[], time, &[]);
-            match verified {
-                Err(Error::InvalidCertificate(error)) => Some(error),
-                _ => None,
-            }
+        let (_, parsed) = parse_x509_certificate(certificate).ok()?;
+        // `UnixTime` begins in 1970.
+        let unix = |time: ASN1Time| {
+            UnixTime::since_unix_epoch(Duration::from_secs(time.timestamp().try_into().unwrap_or(0)))
         };
-        let from = match at(0) {
-            Some(CertificateError::NotValidYetContext { not_before, .. }) => not_before,
-            _ => UnixTime::since_unix_epoch(Duration::ZERO),
-        };
-        match at(u64::MAX) {
-            Some(CertificateError::ExpiredContext { not_after, .. }) => Some(Self { from, until: not_after }),
-            _ => None,
-        }
+        Some(Self { from: unix(parsed.validity().not_before), until: unix(parsed.validity().not_after) })
     }
 
     /// Describes a certificate that is expired or not yet valid.

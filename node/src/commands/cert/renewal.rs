@@ -42,12 +42,13 @@ enum Kind {
 pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewal> {
     let authority_file = folder.authority().certificate;
     let issuer = Issued::read(&authority_file)?;
-    let cluster_id: Name = issuer.organization().and_then(|name| name.parse().ok()).with_context(|| {
-        format!(
-            "{} is another authority: renew the certificates where they were issued",
-            authority_file.display()
-        )
-    })?;
+    let cluster_id: Name =
+        issuer.organization.as_ref().and_then(|name| name.parse().ok()).with_context(|| {
+            format!(
+                "{} is another authority: renew the certificates where they were issued",
+                authority_file.display()
+            )
+        })?;
     let authority = folder.open(&cluster_id)?;
     let public_names = folder.public_names()?;
     let mut certificates = Vec::new();

@@ -1,13 +1,15 @@
-//! Text that people give to Meridian's programs, in files, on stdin and in the bodies of requests.
+//! Text as all of Meridian's programs read it from people and show it to them.
 //!
-//! It is UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell saves it. The mark is dropped. Stored documents
-//! and the format `text` never pass through here, because each of their bytes counts.
+//! Files, stdin and the bodies of requests are UTF-8, or UTF-16 with a byte order mark, as Windows PowerShell saves it. The
+//! mark is dropped. Stored documents and the format `text` are never decoded, because each of their bytes counts.
 
 use std::borrow::Cow;
 use std::fs;
 use std::io::{self, ErrorKind, Read};
 use std::path::Path;
+use std::time::Duration;
 
+use chrono::{DateTime, Utc};
 use encoding_rs::UTF_8;
 
 /// Fails with [`ErrorKind::InvalidData`]. The error names the line and never quotes it, because it may hold a secret.
@@ -58,6 +60,13 @@ pub fn read_file(path: impl AsRef<Path>) -> io::Result<String> {
 /// Refuses no bytes, because PEM may have remarks in any encoding between its sections.
 pub fn read_pem(path: impl AsRef<Path>) -> io::Result<Vec<u8>> {
     Ok(decode_lossy(&fs::read(path)?).into_owned().into_bytes())
+}
+
+/// Unix milliseconds in whole seconds, which print like `2026-11-22 00:05:09 UTC`.
+pub fn utc(ms: u64) -> DateTime<Utc> {
+    /// The end of the year 9999, after which the printed form changes.
+    const MAX_S: u64 = 253_402_300_799;
+    DateTime::UNIX_EPOCH + Duration::from_secs((ms / 1_000).min(MAX_S))
 }
 
 #[cfg(test)]
@@ -114,5 +123,19 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, b"# K\xf6ln\n-----BEGIN").unwrap();
         assert!(read_pem(&file).unwrap().ends_with(b"\n-----BEGIN"));
+    }
+
+    #[test]
+    fn utc_formats_dates_across_leap_years() {
+        for (ms, written) in [
+            (0, "1970-01-01 00:00:00 UTC"),
+            (951_827_696_789, "2000-02-29 12:34:56 UTC"),
+            (1_709_251_199_999, "2024-02-29 23:59:59 UTC"),
+            (1_795_305_909_000, "2026-11-22 00:05:09 UTC"),
+            (4_107_542_400_000, "2100-03-01 00:00:00 UTC"),
+            (u64::MAX, "9999-12-31 23:59:59 UTC"),
+        ] {
+            assert_eq!(utc(ms).to_string(), written);
+        }
     }
 }

@@ -3,9 +3,9 @@
 pub(crate) mod signal;
 
 use meridian_model::EnvironmentRef;
+use meridian_proto::text::utc;
 
 use crate::no_room::NoRoom;
-use crate::time::utc;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {

@@ -61,7 +61,6 @@ pub use reads::readiness::{NotReady, Readiness};
 pub use reads::replica::Replica;
 pub use storage::metrics::{FLUSH_MICROS, Flushes, StorageMetrics};
 pub use storage::space::{DiskClaim, Space};
-pub use time::utc;
 pub use timing::{Profile, Timing};
 pub use trace::Cause;
 pub use types::Member;

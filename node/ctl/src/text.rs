@@ -3,6 +3,8 @@
 use std::borrow::Cow;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use meridian_client::proto::text;
+
 /// Escapes control characters and direction marks, so that untrusted text cannot control the terminal.
 pub(crate) fn clean(text: &str) -> Cow<'_, str> {
     if !text.contains(is_unsafe) {
@@ -66,13 +68,7 @@ pub(crate) fn age(now_ms: u64, then_ms: u64) -> String {
 
 /// Formats Unix milliseconds like `2026-11-22 00:05:09 UTC`, as the audit log does; `-` for never.
 pub(crate) fn utc(time_ms: u64) -> String {
-    /// The end of the year 9999, after which the formatter fails.
-    const MAX_MS: u64 = 253_402_300_799_000;
-    if time_ms == 0 {
-        return "-".to_owned();
-    }
-    let time = UNIX_EPOCH + Duration::from_millis(time_ms.min(MAX_MS));
-    humantime::format_rfc3339_seconds(time).to_string().replace('T', " ").replace('Z', " UTC")
+    if time_ms == 0 { "-".to_owned() } else { text::utc(time_ms).to_string() }
 }
 
 /// Formats the time until an expiry in one unit; `-` for never, and `now` for a past time.

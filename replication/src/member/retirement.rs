@@ -5,13 +5,13 @@ use std::time::Duration;
 
 use meridian_model::pin::Cause;
 use meridian_model::state::Directory;
+use meridian_proto::text::utc;
 use tokio::time::timeout;
 
 use super::MemberState;
 use crate::error::FatalError;
 use crate::platform::offload;
 use crate::recovery_mark::Mark;
-use crate::time::utc;
 
 /// A disk that hangs must not keep a retired node serving.
 const MARK_TIMEOUT: Duration = Duration::from_secs(5);
@@ -45,7 +45,7 @@ pub(super) fn log_stops(directory: &Directory) {
             %environment,
             flag = %pin.id,
             by = pin.by,
-            at = utc(pin.time_ms),
+            at = utc(pin.time_ms).to_string(),
             reason = pin.reason,
             stops = stops.len(),
             "this node holds a kill switch: if the cluster was recovered without it, repeat it there"

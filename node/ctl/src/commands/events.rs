@@ -8,6 +8,7 @@ use clap::Subcommand;
 use meridian_api::views::LiveEvent;
 use meridian_client::Client;
 use meridian_client::proto::admin::{self, EventCount, TailEventsResponse};
+use meridian_client::proto::text::utc;
 use serde::Serialize;
 
 use crate::error::{CommandError, Kind};
@@ -121,8 +122,7 @@ fn moment(now_ms: u64, then_ms: u64) -> String {
     if now_ms.saturating_sub(then_ms) >= DAY_MS {
         return age(now_ms, then_ms);
     }
-    let second = then_ms % DAY_MS / 1_000;
-    format!("{:02}:{:02}:{:02} UTC", second / 3_600, second / 60 % 60, second % 60)
+    format!("{} UTC", utc(then_ms).time())
 }
 
 #[derive(Serialize)]

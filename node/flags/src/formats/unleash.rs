@@ -279,24 +279,8 @@ fn check_times(feature: &Members<'_>, path: &Path<'_>, findings: &mut Findings) 
 
 /// Whether this is a time of RFC 3339, on a day that exists.
 fn is_time(text: &str) -> bool {
-    let form: String =
-        text.chars().map(|c| if c.is_ascii_digit() { '0' } else { c.to_ascii_uppercase() }).collect();
-    let Some(rest) = form.strip_prefix("0000-00-00T00:00:00").or(form.strip_prefix("0000-00-00 00:00:00"))
-    else {
-        return false;
-    };
-    let zone = rest.strip_prefix(".0").map_or(rest, |digits| digits.trim_start_matches('0'));
-    let number = |start: usize| text[start..start + 2].parse::<u32>().unwrap_or(u32::MAX);
-    let is_clock = |start: usize| number(start) < 24 && number(start + 3) < 60;
-    let is_leap_year = (if number(2) == 0 { number(0) } else { number(2) }).is_multiple_of(4);
-    let days = match number(5) {
-        1 | 3 | 5 | 7 | 8 | 10 | 12 => 31,
-        4 | 6 | 9 | 11 => 30,
-        2 => 28 + u32::from(is_leap_year),
-        _ => 0,
-    };
-    let has_zone = zone == "Z" || ["+00:00", "-00:00"].contains(&zone) && is_clock(text.len() - 5);
-    has_zone && (1..=days).contains(&number(8)) && is_clock(11) && number(17) <= 60
+    // chrono also takes a typographic minus before the offset, which RFC 3339 does not.
+    text.is_ascii() && chrono::DateTime::parse_from_rfc3339(text).is_ok()
 }
 
 #[cfg(test)]

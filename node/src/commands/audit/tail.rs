@@ -10,7 +10,7 @@ use std::time::Duration;
 use meridian_client::{Client, Error};
 use meridian_ctl::{Global, OutputFormat, exit, interrupted, script, warn};
 use meridian_proto::admin::{AuditRecord, ListAuditRequest, ListAuditResponse};
-use meridian_replication::utc;
+use meridian_proto::text::utc;
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -255,7 +255,7 @@ pub(crate) fn line(record: &AuditRecord) -> String {
         "" => record.outcome.clone(),
         detail => format!("{}  ({detail})", record.outcome),
     };
-    let (number, time) = (record.sequence.to_string(), utc(record.time_ms));
+    let (number, time) = (record.sequence.to_string(), utc(record.time_ms).to_string());
     escape(&columns([&number, &time, &who, &record.action, &record.subject, &version], &outcome))
 }
 

@@ -1,8 +1,9 @@
 //! Reads the body of a webhook. Nothing in it refuses the webhook, because senders do not repeat a refused request.
 
-use std::time::{Duration, UNIX_EPOCH};
+use std::time::Duration;
 
 use axum::body::Body;
+use chrono::DateTime;
 use http_body_util::BodyExt as _;
 use meridian_proto::text;
 use meridian_replication::platform::offload;
@@ -101,15 +102,9 @@ fn began_ms(sent: &Value) -> Option<u64> {
     starts?.into_iter().max()
 }
 
-/// Parses RFC 3339. `humantime` takes only UTC, and Grafana sends its local time.
+/// `None` for a time before 1970.
 fn unix_ms(time: &str) -> Option<u64> {
-    let (local, zone) = time.split_at(time.rfind(['Z', '+', '-']).filter(|_| time.is_ascii())?);
-    let (hours, minutes) = if zone == "Z" { ("0", "0") } else { zone[1..].split_once(':')? };
-    let offset_ms =
-        (u64::from(hours.parse::<u8>().ok()?) * 60 + u64::from(minutes.parse::<u8>().ok()?)) * 60_000;
-    let local = humantime::parse_rfc3339(&format!("{local}Z")).ok()?.duration_since(UNIX_EPOCH).ok()?;
-    let local_ms = u64::try_from(local.as_millis()).ok()?;
-    if zone.starts_with('-') { local_ms.checked_add(offset_ms) } else { local_ms.checked_sub(offset_ms) }
+    DateTime::parse_from_rfc3339(time).ok()?.timestamp_millis().try_into().ok()
 }
 
 #[cfg(test)]

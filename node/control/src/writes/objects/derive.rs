@@ -13,8 +13,8 @@ use meridian_model::pin::Numbered;
 use meridian_model::published::{Publication, flag_hash};
 use meridian_model::queue::{Intent, ObjectChange, is_deletion};
 use meridian_model::{Format, Release, Shown, Version};
+use meridian_proto::text::utc;
 use meridian_replication::failpoint::planted;
-use meridian_replication::utc;
 use serde_json::Value;
 
 use super::counterparts::in_each_version;

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use chrono::{DateTime, Utc};
 use encoding_rs::UTF_8;
+use unicode_width::UnicodeWidthStr;
 
 /// Fails with [`ErrorKind::InvalidData`]. The error names the line and never quotes it, because it may hold a secret.
 pub fn decode(bytes: &[u8]) -> io::Result<Cow<'_, str>> {
@@ -67,6 +68,16 @@ pub fn utc(ms: u64) -> DateTime<Utc> {
     /// The end of the year 9999, after which the printed form changes.
     const MAX_S: u64 = 253_402_300_799;
     DateTime::UNIX_EPOCH + Duration::from_secs((ms / 1_000).min(MAX_S))
+}
+
+/// The columns that a text takes in a terminal.
+pub fn width(text: &str) -> usize {
+    UnicodeWidthStr::width(text)
+}
+
+/// Fills a cell with spaces up to this [`width`]. `{cell:columns$}` would count characters instead.
+pub fn pad(cell: &str, columns: usize) -> String {
+    cell.to_owned() + &" ".repeat(columns.saturating_sub(width(cell)))
 }
 
 #[cfg(test)]

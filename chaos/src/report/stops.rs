@@ -2,6 +2,8 @@
 
 use std::fmt::Write as _;
 
+use meridian_client::proto::text::{pad, width};
+
 use super::Report;
 use super::html::{count, escape, time};
 use crate::availability::{CONFIDENCE, confidence, percent, share};
@@ -41,10 +43,10 @@ impl Table {
     pub(super) fn text(&self) -> String {
         let head: Vec<String> = self.head.iter().map(|&name| name.to_owned()).collect();
         let rows = || [&head].into_iter().chain(&self.rows);
-        let width = |column: usize| rows().map(|row| row[column].chars().count()).max().unwrap_or(0);
+        let widest = |column: usize| rows().map(|row| width(&row[column])).max().unwrap_or(0);
         let mut text = format!("  {}:\n", self.title);
         for row in rows() {
-            let cells = row.iter().enumerate().map(|(column, cell)| format!("{cell:<0$}", width(column)));
+            let cells = row.iter().enumerate().map(|(column, cell)| pad(cell, widest(column)));
             let _ = writeln!(text, "    {}", cells.collect::<Vec<_>>().join("  ").trim_end());
         }
         text

@@ -2,6 +2,8 @@
 
 use std::io::{self, Write};
 
+use meridian_client::proto::text::{pad, width};
+
 use crate::text::clean;
 
 /// A heading, and the function that makes a cell from a row and the current Unix time in milliseconds.
@@ -37,10 +39,10 @@ impl Table {
 
     pub fn write(&self, to: &mut dyn Write) -> io::Result<()> {
         let cells = |column: usize| self.rows.iter().filter_map(move |row| row.get(column));
-        let width = |column| cells(column).map(|cell| cell.chars().count()).max().unwrap_or(0);
-        let widths: Vec<usize> = (0..self.rows.first().map_or(0, Vec::len)).map(width).collect();
+        let widest = |column| cells(column).map(|cell| width(cell)).max().unwrap_or(0);
+        let widths: Vec<usize> = (0..self.rows.first().map_or(0, Vec::len)).map(widest).collect();
         for row in &self.rows {
-            let cells = row.iter().zip(&widths).map(|(cell, &width)| format!("{cell:width$}"));
+            let cells = row.iter().zip(&widths).map(|(cell, &width)| pad(cell, width));
             writeln!(to, "{}", cells.collect::<Vec<_>>().join("  ").trim_end())?;
         }
         Ok(())
@@ -63,5 +65,16 @@ mod tests {
             String::from_utf8(text).unwrap(),
             "NAME    N     LAST\nä       1000\nlonger  2     x\\ny\n"
         );
+    }
+
+    #[test]
+    fn wide_and_combining_characters_keep_columns_aligned() {
+        let mut table = Table::new(["ID", "N"]);
+        for id in ["東京都", "🚀", "e\u{301}"] {
+            table.row([id.into(), "1".into()]);
+        }
+        let mut text = Vec::new();
+        table.write(&mut text).unwrap();
+        assert_eq!(String::from_utf8(text).unwrap(), "ID      N\n東京都  1\n🚀      1\ne\u{301}       1\n");
     }
 }

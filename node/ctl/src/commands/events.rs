@@ -8,7 +8,7 @@ use clap::Subcommand;
 use meridian_api::views::LiveEvent;
 use meridian_client::Client;
 use meridian_client::proto::admin::{self, EventCount, TailEventsResponse};
-use meridian_client::proto::text::utc;
+use meridian_client::proto::text::{pad, utc};
 use serde::Serialize;
 
 use crate::error::{CommandError, Kind};
@@ -110,8 +110,8 @@ impl View for LiveEvent {
         let node = self.node.map_or_else(|| "-".to_owned(), |node| format!("node {node}"));
         let environment = if self.environment.is_empty() { "-" } else { &self.environment };
         let Self { kind, name, who, detail, .. } = self;
-        let line =
-            format!("{when:<12}  {node:<6}  {kind:<8}  {environment:<12}  {name:<20}  {who:<16}  {detail}");
+        let (name, who) = (pad(name, 20), pad(who, 16));
+        let line = format!("{when:<12}  {node:<6}  {kind:<8}  {environment:<12}  {name}  {who}  {detail}");
         writeln!(to, "{}", clean(line.trim_end()))
     }
 }

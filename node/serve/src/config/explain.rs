@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use meridian_proto::text::{pad, width};
 use serde_json::{Map, Value, json};
 
 use super::reader::Setting;
@@ -36,12 +37,12 @@ fn settings(settings: &[Setting]) -> Map<String, Value> {
 
 fn as_text<C>(loaded: &Loaded<C>) -> String {
     let text = |value: &Value| value.as_str().map_or_else(|| value.to_string(), str::to_owned);
-    let key_width = width(loaded.settings.iter().map(|setting| setting.key.len()));
-    let value_width = width(loaded.settings.iter().map(|setting| text(&setting.value).len()));
+    let key_width = widest(loaded.settings.iter().map(|setting| setting.key.len()));
+    let value_width = widest(loaded.settings.iter().map(|setting| width(&text(&setting.value))));
     let mut out = String::new();
     for Setting { key, value, origin } in &loaded.settings {
         let origin = origin.as_deref().unwrap_or("default");
-        writeln!(out, "{key:key_width$}  {:value_width$}  {origin}", text(value))
+        writeln!(out, "{key:key_width$}  {}  {origin}", pad(&text(value), value_width))
             .expect("writing to a string does not fail");
     }
     for warning in &loaded.warnings {
@@ -55,7 +56,7 @@ fn as_text<C>(loaded: &Loaded<C>) -> String {
 }
 
 /// Ignores very long values, because they would push every origin off the screen.
-fn width(lengths: impl Iterator<Item = usize>) -> usize {
+fn widest(lengths: impl Iterator<Item = usize>) -> usize {
     const MAX_WIDTH: usize = 36;
     lengths.filter(|length| *length <= MAX_WIDTH).max().unwrap_or(0)
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use meridian_client::{Client, Error};
 use meridian_ctl::{Global, OutputFormat, exit, interrupted, script, warn};
 use meridian_proto::admin::{AuditRecord, ListAuditRequest, ListAuditResponse};
-use meridian_proto::text::utc;
+use meridian_proto::text::{pad, utc};
 use serde_json::{Value, json};
 use tokio::time::sleep;
 
@@ -234,7 +234,8 @@ fn is_transient(error: &Error) -> bool {
 
 /// Uses fixed widths, because lines are printed as they arrive.
 fn columns([number, time, who, what, subject, version]: [&str; 6], outcome: &str) -> String {
-    format!("{number:<6}  {time:<23}  {who:<34}  {what:<18}  {subject:<20}  {version:<7}  {outcome}")
+    let (who, subject) = (pad(who, 34), pad(subject, 20));
+    format!("{number:<6}  {time:<23}  {who}  {what:<18}  {subject}  {version:<7}  {outcome}")
 }
 
 pub(crate) fn heading() -> String {

@@ -206,7 +206,10 @@ async fn record(args: &Args, scenario: &Scenario, seed: u64, dir: &Path, files: 
         }
     }
     let with_disks = facilities.skip_reason(Facility::Disk).is_none();
-    let first = builds.previous.as_ref().filter(|_| scenario.from_previous).unwrap_or(&builds.tested);
+    let first = match &builds.previous {
+        Some(previous) if scenario.from_previous => previous,
+        _ => &builds.tested,
+    };
     let parts = ClusterOptions { scenario, binary: first, report: dir, files, seed, with_disks };
     let mut cluster = Cluster::create(parts).context("this machine cannot make the hosts of the cluster")?;
     let started = cluster.start().await.context("the cluster did not come up");

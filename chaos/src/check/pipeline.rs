@@ -43,7 +43,10 @@ struct Sighting {
 
 pub(crate) fn progress(recording: &Recording) -> Vec<Progress> {
     // A step that is missing in the history would look like a wrong value.
-    recording.sdks.iter().filter(|_| recording.is_whole()).map(|sdk| Progress::of(recording, sdk)).collect()
+    if !recording.is_whole() {
+        return Vec::new();
+    }
+    recording.sdks.iter().map(|sdk| Progress::of(recording, sdk)).collect()
 }
 
 pub(super) fn check(recording: &Recording) -> Vec<Finding> {

@@ -137,7 +137,13 @@ mod tests {
         let now = Instant::now();
         let lost = || {
             let mut link = link(Quality { loss: 0.1, ..Quality::default() });
-            (0..10_000).filter(|_| link.send(now, packet(100)).is_none()).collect::<Vec<_>>()
+            let mut lost = Vec::new();
+            for index in 0..10_000 {
+                if link.send(now, packet(100)).is_none() {
+                    lost.push(index);
+                }
+            }
+            lost
         };
         assert!((900..1_100).contains(&lost().len()), "{}", lost().len());
         assert_eq!(lost(), lost());

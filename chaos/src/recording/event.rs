@@ -351,7 +351,10 @@ impl Fault {
 
     /// Returns the excused interval of a total outage. A slow recovery does not extend it.
     pub fn outage_us(&self) -> Option<(u64, u64)> {
-        let (install, heal) = (self.install.filter(|_| self.is_outage)?, self.heal?);
+        if !self.is_outage {
+            return None;
+        }
+        let (install, heal) = (self.install?, self.heal?);
         Some((install.dispatched_us, heal.acknowledged_us.min(heal.dispatched_us + MAX_RECOVERY_US)))
     }
 }

@@ -221,7 +221,10 @@ impl Interface {
                 metric = described.split(' ').next().unwrap();
                 self.lines.insert(format!("metric {described}"));
             }
-            let Some((_, labels)) = line.split_once('{').filter(|_| !line.starts_with('#')) else { continue };
+            if line.starts_with('#') {
+                continue;
+            }
+            let Some((_, labels)) = line.split_once('{') else { continue };
             for (name, value) in labels.split(',').filter_map(|label| label.split_once("=\"")) {
                 self.lines.insert(format!("metric {metric} by {name}"));
                 // The label values of per-method metrics depend on the requests made.

@@ -102,9 +102,11 @@ fn edge_and_agent_read_their_credential_again_on_hangup_and_after_a_refusal() {
         key = run(&["key", "rotate", &old_key, "--overlap", "1h"]);
         fs::write(token_file.path(), &token).unwrap();
         fs::write(key_file.path(), &key).unwrap();
-        for server in [&edge, &agent].into_iter().filter(|_| is_hangup) {
-            signal(server.pid(), Signal::HUP);
-            server.wait_says("the token is reloaded");
+        if is_hangup {
+            for server in [&edge, &agent] {
+                signal(server.pid(), Signal::HUP);
+                server.wait_says("the token is reloaded");
+            }
         }
         run(&["operator", "revoke", &old_token]);
         run(&["key", "revoke", &old_key]);

@@ -153,9 +153,11 @@ impl Drop for Cluster {
     /// Prints the nodes' logs if the test has failed. Stops gracefully, because a kill would leave the temporary
     /// directory behind.
     fn drop(&mut self) {
-        for region in self.pids.keys().filter(|_| std::thread::panicking()) {
-            let log = std::fs::read_to_string(format!("{}/{region}.log", self.data_dir));
-            println!("the node of {region} said:\n{}", log.unwrap_or_default());
+        if std::thread::panicking() {
+            for region in self.pids.keys() {
+                let log = std::fs::read_to_string(format!("{}/{region}.log", self.data_dir));
+                println!("the node of {region} said:\n{}", log.unwrap_or_default());
+            }
         }
         self.dev.stop_quietly(SOON);
     }

@@ -151,7 +151,9 @@ impl Drop for Process {
     /// Prints the process's stderr if the test has failed.
     fn drop(&mut self) {
         self.kill();
-        if let Some(stderr) = self.stderr.take_if(|_| std::thread::panicking()) {
+        if std::thread::panicking()
+            && let Some(stderr) = self.stderr.take()
+        {
             let _ = stderr.join();
             println!("process {} said:\n{}", self.pid(), self.said());
         }

@@ -195,7 +195,9 @@ impl Tokens {
             let scopes = SCOPES.into_iter().filter(|(scope, _)| role != Role::Edge || !scope.contains('/'));
             let token = |(scope, cell): (&str, &'static str)| {
                 let mut line = vec!["operator", "create", "tried", "--role", role.as_str()];
-                line.extend(["--project", scope].into_iter().filter(|_| !scope.is_empty()));
+                if !scope.is_empty() {
+                    line.extend(["--project", scope]);
+                }
                 line.extend(is_policy_only.then_some("--policy-only"));
                 (cell, cluster.meridian(&line).ok().trim().to_owned())
             };

@@ -62,11 +62,9 @@ fn statsig(project: &Value) -> Vec<Found> {
                 };
                 ends.push(("reads", to, filled(value)));
             }
-            ends.push((
-                "layer",
-                "layer",
-                filled(&project["experiment_to_layer"][name]).filter(|_| of_type == "config"),
-            ));
+            if of_type == "config" {
+                ends.push(("layer", "layer", filled(&project["experiment_to_layer"][name])));
+            }
             ends.extend(items(&spec["targetAppIDs"]).map(|target| ("for", "target", target.as_str())));
             found.extend(ends.into_iter().filter_map(|(connection, to, end)| {
                 Some((format!("{of_type}/{name}"), connection, format!("{to}/{}", end?)))

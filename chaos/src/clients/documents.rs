@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use anyhow::{Context as _, bail};
 use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateKeyRequest, PublishRequest};
-use meridian_client::proto::config::Format;
 use meridian_client::{Client, Error, Options};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -111,7 +110,7 @@ fn request(feed: &Feed, environment: u32, counter: u64) -> anyhow::Result<Publis
     Ok(PublishRequest {
         project: PROJECT.to_owned(),
         environment: environment_name(environment),
-        format: Format::from(document.format).into(),
+        format: document.format.number(),
         document: if *has_counter { document.with_counter(counter)? } else { document.bytes.clone() },
         ..Default::default()
     })

@@ -4,13 +4,16 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, bail};
 use bytes::Bytes;
-use meridian_client::proto::formats::DocumentFormat;
+use meridian_client::proto::documents::Format;
 use meridian_client::proto::text;
 use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The name of the counter in a document, and in an observation.
 pub(crate) const COUNTER: &str = "meridian_chaos";
+
+/// The formats to which the harness can add its counter.
+const FORMATS: [Format; 3] = [Format::Json, Format::Statsig, Format::Flagd];
 
 /// A document as a scenario names it.
 #[derive(Clone, Debug, PartialEq, Eq, Deserialize)]
@@ -28,7 +31,7 @@ pub(crate) enum DocumentFile {
 pub(crate) struct Document {
     /// For messages.
     pub(crate) name: String,
-    pub(crate) format: DocumentFormat,
+    pub(crate) format: Format,
     pub(crate) bytes: Bytes,
 }
 
@@ -36,13 +39,13 @@ impl DocumentFile {
     /// `dir` is the directory of the scenario's file.
     pub(super) fn read(&self, dir: &Path) -> anyhow::Result<Document> {
         let (file, format) = match self {
-            Self::Path(file) => {
-                let by_ending = file.to_str().and_then(DocumentFormat::split_file_name);
-                (file, by_ending.map_or(DocumentFormat::Json, |(_, format)| format))
-            }
+            Self::Path(file) => match file.to_str().and_then(Format::split_file_name) {
+                Some((_, format)) if FORMATS.contains(&format) => (file, format),
+                _ => (file, Format::Json),
+            },
             Self::WithFormat { file, format } => {
-                let known = DocumentFormat::ALL.map(DocumentFormat::as_str).join(", ");
-                let parsed = DocumentFormat::from_name(format);
+                let known = FORMATS.map(Format::as_str).join(", ");
+                let parsed = FORMATS.into_iter().find(|known| known.as_str() == format);
                 (
                     file,
                     parsed.with_context(|| format!("there is no format {format:?}: write one of {known}"))?,
@@ -66,31 +69,32 @@ impl DocumentFile {
 impl Document {
     /// For an application without a document.
     pub(super) fn empty() -> Self {
-        Self { name: "the empty document".to_owned(), format: DocumentFormat::Json, bytes: "{}".into() }
+        Self { name: "the empty document".to_owned(), format: Format::Json, bytes: "{}".into() }
     }
 
     /// Adds the counter in the form in which the format's SDKs evaluate a number.
     pub(crate) fn with_counter(&self, counter: u64) -> anyhow::Result<Bytes> {
         let mut document: Value = serde_json::from_slice(&self.bytes)?;
         let (place, mut object) = match self.format {
-            DocumentFormat::Json => ("", json!(counter)),
-            DocumentFormat::Flagd => (
+            Format::Json => ("", json!(counter)),
+            Format::Flagd => (
                 "/flags",
                 json!({ "state": "ENABLED", "variants": { "now": counter }, "defaultVariant": "now" }),
             ),
-            DocumentFormat::Statsig => (
+            Format::Statsig => (
                 "/dynamic_configs",
                 json!({
                     "type": "dynamic_config", "entity": "dynamic_config", "salt": COUNTER, "enabled": true,
                     "idType": "userID", "rules": [], "defaultValue": { "counter": counter },
                 }),
             ),
+            other => bail!("{} is in the format {other}, which cannot take the counter", self.name),
         };
         match document.pointer_mut(place) {
             Some(Value::Object(objects)) => {
                 objects.insert(COUNTER.to_owned(), object);
             }
-            Some(Value::Array(flags)) if self.format == DocumentFormat::Flagd => {
+            Some(Value::Array(flags)) if self.format == Format::Flagd => {
                 object["key"] = COUNTER.into();
                 flags.push(object);
             }

@@ -25,6 +25,7 @@ use tonic::service::Routes;
 use tonic::{Response, Status};
 use tonic_health::server::HealthReporter;
 
+mod builder;
 // Uses a part of the `services` harness.
 #[allow(dead_code)]
 #[path = "services/client.rs"]

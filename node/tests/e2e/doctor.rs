@@ -87,10 +87,9 @@ fn doctor_healthy_cluster_exits_with_0() {
 fn doctor_unhealthy_cluster_reports_each_problem() {
     // Two problems: a majority in one region, and a dead node. New certificates of two days are not a problem.
     let mut cluster = InitCluster::start_in(["r0", "r0", "r1"], &["--days", "2"]);
-    cluster.wait_ready();
     cluster.meridian(&[CA], &["status", "--wait", "healthy"]).says(&["RISK: region r0 holds 2 of 3 votes"]);
     assert_eq!(cluster.meridian(&[CA], &["status", "--check"]).code, 10);
-    cluster.processes[2].kill();
+    cluster.nodes[2].kill();
     let expected = [
         ("quorum", "needs_human", "no further voter may be lost: node 3 does not answer"),
         ("votes", "needs_human", "region r0 holds 2 of 3 votes"),
@@ -105,8 +104,9 @@ fn doctor_unhealthy_cluster_reports_each_problem() {
     assert!(text.code == 10 && text.stdout.starts_with("NEEDS A HUMAN  "), "{text:#?}");
 
     // The dead node is diagnosed from its configuration.
+    let config = cluster.nodes[2].config.to_str().unwrap();
     let examine = |options: &[&str], expected: &[Expected<'_>]| {
-        let line = [&["doctor", "--output", "json", "--config", cluster.config(2)], options].concat();
+        let line = [&["doctor", "--output", "json", "--config", config], options].concat();
         let found = found(&meridian(&line), 10);
         assert_eq!(missing(&found, expected), [], "{found:#?}");
         found

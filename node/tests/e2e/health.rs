@@ -36,7 +36,6 @@ fn health_without_peers_separates_live_ready_and_fresh() {
 #[test]
 fn health_over_grpc_verifies_certificate() {
     let cluster = InitCluster::start_in(["a", "b", "c"], &[]);
-    cluster.wait_ready();
     until("the node reports ready", || cluster.meridian(&[CA], &["health"]).code == 0);
     cluster.meridian(&[], &["health"]).fails(1, &["certificate"]);
 }

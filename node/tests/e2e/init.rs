@@ -1,20 +1,16 @@
 //! `meridian init` writes a cluster that starts and enforces its TLS settings.
 
+use std::path::Path;
 use std::process::Command;
 
-use meridian::commands::dev::Ports;
-use meridian_testing::Timers;
 use serde_json::Value;
 
-use crate::support::{
-    CommandOutput, Process, SOON, TLS_FILES, eventually, http_get, meridian, meridian_with, reserve_ports,
-};
+use crate::support::{CommandOutput, Node, TLS_FILES, meridian, meridian_with, reserve_ports};
 
 /// A running cluster that `init` configured.
 pub(crate) struct InitCluster {
     output: Value,
-    ports: Ports,
-    pub(crate) processes: Vec<Process>,
+    pub(crate) nodes: Vec<Node>,
     _directory: tempfile::TempDir,
 }
 
@@ -23,6 +19,7 @@ impl InitCluster {
         Self::start_in(["r0", "r1", "r2"], options)
     }
 
+    /// Waits until each node is ready.
     pub(crate) fn start_in(regions: [&str; 3], options: &[&str]) -> Self {
         let directory = tempfile::tempdir().unwrap();
         let ports = reserve_ports(3);
@@ -34,29 +31,16 @@ impl InitCluster {
         let mut line = vec!["init", place.to_str().unwrap(), "--cluster-id", "acme", "--output", "json"];
         line.extend(sites.iter().map(String::as_str).chain(options.iter().copied()));
         let output = meridian(&line).json();
-        let configs = output["nodes"].as_array().unwrap().iter().map(|node| node["config"].as_str().unwrap());
-        let start = |config| {
+        let mut nodes = Vec::new();
+        for (index, node) in output["nodes"].as_array().unwrap().iter().enumerate() {
+            let config = node["config"].as_str().unwrap();
             meridian(&["check-config", config]).ok();
-            Process::start_member(
-                Timers::NO_ELECTIONS,
-                &[],
-                ["serve", "--config", config, "--until-stdin-closes"],
-            )
-        };
-        let processes = configs.map(start).collect();
-        Self { output, ports, processes, _directory: directory }
-    }
-
-    pub(crate) fn wait_ready(&self) {
-        for index in 0..self.processes.len() {
-            let admin = self.ports.of_region(index).admin.to_string();
-            let is_ready = || matches!(http_get(&admin, "/readyz"), Some((200, _))).then_some(());
-            eventually("the node is ready", SOON, is_ready);
+            let data_dir = Path::new(config).with_file_name("data");
+            nodes.push(Node::new(index + 1, ports.of_region(index), config.into(), data_dir));
         }
-    }
-
-    pub(crate) fn config(&self, index: usize) -> &str {
-        self.output["nodes"][index]["config"].as_str().unwrap()
+        nodes.iter_mut().for_each(Node::start);
+        nodes.iter().for_each(Node::wait_ready);
+        Self { output, nodes, _directory: directory }
     }
 
     fn text(&self, key: &str) -> &str {
@@ -80,7 +64,6 @@ pub(crate) const CA: (&str, &str) = TLS_FILES[0];
 #[test]
 fn init_cluster_requires_client_certificates() {
     let cluster = InitCluster::start(&["--client-certificates", "required"]);
-    cluster.wait_ready();
     cluster.meridian(&TLS_FILES, &["project", "create", "shop"]).ok();
     let status = cluster.meridian(&TLS_FILES, &["status", "--wait", "healthy", "--output", "json"]).json();
     let nodes = status["nodes"].as_array().unwrap();
@@ -96,7 +79,6 @@ fn init_cluster_requires_client_certificates() {
 #[test]
 fn init_cluster_without_tls_starts() {
     let cluster = InitCluster::start(&["--no-tls"]);
-    cluster.wait_ready();
     cluster.meridian(&[], &["project", "create", "shop"]).ok();
 }
 

@@ -1,84 +1,52 @@
-//! Complete nodes as `meridian serve` runs them, in this process, and a minimal HTTP client.
+//! Runs the builder's nodes in this process, as `meridian serve` and `meridian edge` do, and has a minimal HTTP client.
 
-use std::fmt::{Display, Write as _};
-use std::net::{IpAddr, Ipv4Addr, SocketAddr};
+use std::fmt::Write as _;
+use std::net::SocketAddr;
 use std::panic::AssertUnwindSafe;
-use std::path::Path;
 use std::time::Duration;
 
 use futures::FutureExt as _;
-use futures::future::BoxFuture;
-use meridian::server::{self, Listeners, Stop};
+use meridian::server::{self, Listeners, Stop, edge};
 use meridian_client::{Accept, Client, PublishOptions};
 use meridian_proto::admin::{
     ClusterStatusRequest, ClusterStatusResponse, CreateEnvironmentRequest, CreateProjectRequest,
 };
 use meridian_proto::config::{Format, Release};
-use meridian_serve::config::{self, Config, Listen, Sources};
-use meridian_testing::{DEADLINE, Port, Timers};
-use sha2::{Digest as _, Sha256};
+use meridian_serve::config::{self, Sources};
+use meridian_testing::{DEADLINE, Timers};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::runtime::{Handle, RuntimeFlavor};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
+use crate::builder;
+use crate::builder::ports::Addresses;
 use crate::client::*;
 use crate::node::{KEY, OPERATOR, operator, publish};
 
-/// A slow machine must not make a node shed requests, count as stale or end a stream.
-pub(crate) const PATIENT_SETTINGS: [(&str, &str); 5] = [
-    ("limits.shed_fetches_after_ms", "0"),
-    ("limits.shed_streams_after_ms", "0"),
+/// A slow machine must not make a node count as stale or end a stream.
+const PATIENT_SETTINGS: [(&str, &str); 3] = [
     ("limits.floor_grace_ms", "120000"),
     ("freshness.degraded_after_ms", "120000"),
     ("freshness.bound_ms", "120000"),
 ];
+
+/// The default, which the builder shortens.
+const DRAIN_WINDOW: (&str, &str) = ("drain.window_ms", "10000");
 
 thread_local! {
     /// Why a node of this thread's test has failed.
     static FAILURE: watch::Sender<Option<String>> = watch::Sender::default();
 }
 
-/// The system chooses each port on loopback.
-pub(crate) const FREE_PORTS: Listen = {
-    let any = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
-    Listen { grpc: any, peer: any, http: any, admin: any, sdk_grpc: None, console: None }
-};
+/// Once started, it has `shop/live` and its key.
+pub(crate) type Cluster = builder::Cluster<Running>;
 
-pub(crate) struct Daemon {
-    config: Config,
-    pub(crate) listen: Listen,
-    running: Option<Running>,
-    _data_dir: tempfile::TempDir,
-    _ports: [Port; 4],
-}
+pub(crate) type Daemon = builder::Node<Running>;
 
 pub(crate) struct Running {
     stop: oneshot::Sender<()>,
     ended: JoinHandle<()>,
-}
-
-impl Running {
-    /// Spawns a server, which gets its stop signal as argument.
-    pub(crate) fn spawn<F>(run: impl FnOnce(BoxFuture<'static, Stop>) -> F) -> Self
-    where
-        F: Future<Output = anyhow::Result<()>> + Send + 'static,
-    {
-        let (stop, stopped) = oneshot::channel();
-        let signal = Box::pin(async {
-            // A failed test drops the sender, which must not start a shutdown.
-            if stopped.await.is_err() {
-                std::future::pending::<()>().await;
-            }
-            Stop::ForNow
-        });
-        Self { stop, ended: supervise(run(signal)) }
-    }
-
-    pub(crate) async fn stop(self) {
-        let _ = self.stop.send(());
-        self.ended.await.unwrap();
-    }
 }
 
 /// Spawns a task whose error or panic ends each [`until`] of this test.
@@ -94,18 +62,19 @@ pub(crate) fn supervise(task: impl Future<Output = anyhow::Result<()>> + Send + 
 }
 
 /// A test with several threads keeps the real clock, because tokio cannot pause its runtime.
-pub(crate) fn set_clock() {
+fn set_clock() {
     if Handle::current().runtime_flavor() == RuntimeFlavor::CurrentThread {
         meridian_testing::skip_stalls();
     }
 }
 
-/// Nodes 1, 2, … of one cluster, one per region, with `shop/live` and its key.
-pub(crate) struct Cluster {
-    pub(crate) nodes: Vec<Daemon>,
-}
-
 impl Cluster {
+    /// Has no nodes yet, and addresses for this many.
+    pub(crate) fn with_addresses(nodes: usize) -> Self {
+        set_clock();
+        Self::empty("test", Addresses::held(nodes))
+    }
+
     /// Starts a node per region, each with these settings, and waits for a leader.
     pub(crate) async fn start(regions: &[&str], settings: &[(&str, &str)]) -> Self {
         Self::found(regions, Timers::NO_ELECTIONS, settings, |grpc| grpc.to_string()).await
@@ -127,22 +96,12 @@ impl Cluster {
         settings: &[(&str, &str)],
         advertised: impl Fn(SocketAddr) -> String,
     ) -> Self {
-        set_clock();
-        let ports = Vec::from_iter(regions.iter().map(|_| [(); 4].map(|()| Port::reserve())));
-        let founders = String::from_iter(ports.iter().enumerate().map(|(index, [grpc, peer, ..])| {
-            founder(index + 1, regions[index], peer.address(), advertised(grpc.address()))
-        }));
-        let nodes = ports.into_iter().enumerate().map(|(index, ports)| {
-            let data_dir = tempfile::tempdir().unwrap();
-            let config =
-                configuration(data_dir.path(), index + 1, regions[index], &founders, timers, settings);
-            let [grpc, peer, http, admin] = ports.each_ref().map(Port::address);
-            let listen = Listen { grpc, peer, http, admin, ..FREE_PORTS };
-            let mut node = Daemon { config, listen, running: None, _data_dir: data_dir, _ports: ports };
+        let mut cluster = Self::with_addresses(regions.len()).with_founders(regions, advertised);
+        for node in &mut cluster.nodes {
+            node.timers = timers;
+            node.set(settings);
             node.start();
-            node
-        });
-        let cluster = Self { nodes: nodes.collect() };
+        }
         cluster.set_up().await;
         cluster
     }
@@ -154,23 +113,15 @@ impl Cluster {
         cluster
     }
 
-    /// Waits until all running nodes follow a leader, and returns its index in `nodes`.
+    /// Waits for a leader and returns its index in `nodes`.
     pub(crate) async fn leader(&self) -> usize {
-        let mut leader = 0;
-        until("a leader that all follow", async || {
-            for (index, node) in self.nodes.iter().enumerate().filter(|(_, node)| node.running.is_some()) {
-                let Some(status) = node.status().await else { return false };
-                if status.nodes.iter().any(|shown| shown.is_leader && shown.id == index as u64 + 1) {
-                    leader = index;
-                }
-                if !status.nodes.iter().any(|shown| shown.is_leader && shown.healthy) {
-                    return false;
-                }
-            }
-            true
+        let mut leader = None;
+        until("all nodes name one leader", async || {
+            leader = self.agreed_leader().await;
+            leader.is_some()
         })
         .await;
-        leader
+        leader.unwrap()
     }
 
     pub(crate) async fn leader_node(&self) -> &Daemon {
@@ -179,8 +130,7 @@ impl Cluster {
 
     /// Retries through elections.
     fn client(&self) -> Client {
-        let running = self.nodes.iter().filter(|node| node.running.is_some());
-        Client::new(patient(OPERATOR, running.map(|node| node.listen.grpc))).unwrap()
+        Client::new(patient(OPERATOR, self.running().map(|node| node.listen.grpc))).unwrap()
     }
 
     async fn set_up(&self) {
@@ -210,39 +160,6 @@ impl Cluster {
     }
 }
 
-pub(crate) fn founder(node_id: usize, region: &str, peer: SocketAddr, grpc: impl Display) -> String {
-    format!(
-        "[[founders]]\nnode_id={node_id}\nregion=\"{region}\"\nzone=\"z\"\npeer=\"{peer}\"\ngrpc=\"{grpc}\"\n"
-    )
-}
-
-/// Writes and loads the configuration of one founder.
-pub(crate) fn configuration(
-    directory: &Path,
-    node_id: usize,
-    region: &str,
-    founders: &str,
-    timers: Timers,
-    settings: &[(&str, &str)],
-) -> Config {
-    let (path, hash) = (directory.to_str().unwrap(), hex::encode(Sha256::digest(OPERATOR)));
-    let Timers { heartbeat_interval_ms, election_timeout_min_ms, election_timeout_max_ms } = timers;
-    let text = format!(
-        "cluster_id=\"test\"\nnode_id={node_id}\nregion=\"{region}\"\nzone=\"z\"\ndata_dir=\"{path}/data\"\n\
-         insecure=true\n[auth]\noperator_token_sha256=[\"{hash}\"]\n\
-         [raft]\nheartbeat_interval_ms={heartbeat_interval_ms}\nelection_timeout_min_ms={election_timeout_min_ms}\n\
-         election_timeout_max_ms={election_timeout_max_ms}\n{founders}"
-    );
-    let file = directory.join("node.toml");
-    std::fs::write(&file, text).unwrap();
-    let flags = PATIENT_SETTINGS
-        .iter()
-        .chain(settings)
-        .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
-        .collect();
-    config::load(Sources { file, environment: Vec::new(), flags }).unwrap().config
-}
-
 impl GrpcServer for Daemon {
     fn grpc_address(&self) -> SocketAddr {
         self.listen.grpc
@@ -250,14 +167,40 @@ impl GrpcServer for Daemon {
 }
 
 impl Daemon {
+    pub(crate) fn set(&mut self, settings: &[(&str, &str)]) {
+        self.settings.extend(settings.iter().map(|&(key, value)| (key.to_owned(), value.to_owned())));
+    }
+
+    pub(crate) fn sources(&self) -> Sources {
+        let common = PATIENT_SETTINGS.into_iter().chain((self.id != 0).then_some(DRAIN_WINDOW));
+        let common = common.map(|(key, value)| (key.to_owned(), value.to_owned()));
+        let flags = common.chain(self.settings.iter().cloned()).collect();
+        Sources { file: self.config.clone(), environment: self.variables(), flags }
+    }
+
     pub(crate) fn start(&mut self) {
-        let listeners = Listeners::bind(&self.listen).unwrap();
-        self.running = Some(Running::spawn(|stop| server::run(self.config.clone(), listeners, stop)));
+        let (stop, stopped) = oneshot::channel();
+        let signal = async {
+            // A failed test drops the sender, which must not start a shutdown.
+            if stopped.await.is_err() {
+                std::future::pending::<()>().await;
+            }
+            Stop::ForNow
+        };
+        let ended = if self.id == 0 {
+            let config = config::edge::load(self.sources()).unwrap().config;
+            supervise(edge::run(config, edge::Listeners::bind(&self.listen).unwrap(), signal))
+        } else {
+            let config = config::load(self.sources()).unwrap().config;
+            supervise(server::run(config, Listeners::bind(&self.listen).unwrap(), signal))
+        };
+        self.running = Some(Running { stop, ended });
     }
 
     pub(crate) async fn stop(&mut self) {
-        if let Some(running) = self.running.take() {
-            running.stop().await;
+        if let Some(Running { stop, ended }) = self.running.take() {
+            let _ = stop.send(());
+            ended.await.unwrap();
             // The task of this listener ends a moment after the server.
             let is_closed = async || tokio::net::TcpStream::connect(self.listen.admin).await.is_err();
             until("the admin listener is closed", is_closed).await;

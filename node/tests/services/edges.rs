@@ -2,17 +2,15 @@
 
 use std::net::SocketAddr;
 
-use meridian::server::edge::Listeners;
-use meridian::server::{self};
 use meridian_proto::admin::{ChangeIdListRequest, ListProjectsRequest, Role};
 use meridian_proto::config::{Demand, Format, GetConfigRequest, GetConfigResponse, WatchConfigRequest};
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::relay::{FollowRequest, ProveRequest};
-use meridian_serve::config::{self, Listen, Sources};
+use meridian_serve::config::Listen;
 use tonic::{Code, Status};
 
 use crate::client::*;
-use crate::daemon::{Answer, Cluster, FREE_PORTS, PATIENT_SETTINGS, Running, get, until};
+use crate::daemon::{Answer, Cluster, Daemon, get, until};
 use crate::node::{KEY, Node, bearing, next, operator, refusal};
 use crate::statsig::PROJECT;
 
@@ -21,8 +19,8 @@ pub(crate) const EDGES: &str = "token-of-all-the-edges";
 
 pub(crate) struct Edge {
     pub(crate) listen: Listen,
-    running: Running,
-    _data_dir: tempfile::TempDir,
+    daemon: Daemon,
+    _cluster: Cluster,
 }
 
 impl GrpcServer for Edge {
@@ -38,35 +36,16 @@ impl Edge {
     }
 
     pub(crate) fn start_in(region: &str, upstream: &[SocketAddr], settings: &[(&str, &str)]) -> Self {
-        let listeners = Listeners::bind(&FREE_PORTS).unwrap();
-        let listen = Listen {
-            grpc: listeners.grpc.local_addr().unwrap(),
-            http: listeners.http.local_addr().unwrap(),
-            admin: listeners.admin.local_addr().unwrap(),
-            ..FREE_PORTS
-        };
-        let data_dir = tempfile::tempdir().unwrap();
         let endpoints: Vec<String> = upstream.iter().map(SocketAddr::to_string).collect();
-        let flags = [
-            ("cluster_id", "test"),
-            ("region", region),
-            ("data_dir", data_dir.path().to_str().unwrap()),
-            ("upstream.endpoints", &endpoints.join(",")),
-            ("upstream.token", EDGES),
-        ]
-        .iter()
-        .chain(&PATIENT_SETTINGS)
-        .chain(settings)
-        .map(|&(key, value)| (key.to_owned(), value.to_owned()))
-        .collect();
-        let file = config::edge::NO_FILE.into();
-        let loaded = config::edge::load(Sources { file, environment: Vec::new(), flags });
-        let running = Running::spawn(|stop| server::edge::run(loaded.unwrap().config, listeners, stop));
-        Self { listen, running, _data_dir: data_dir }
+        let cluster = Cluster::with_addresses(1);
+        let mut daemon = cluster.edge(0, &endpoints.join(","), EDGES);
+        daemon.set(&[&[("region", region)], settings].concat());
+        daemon.start();
+        Self { listen: daemon.listen, daemon, _cluster: cluster }
     }
 
-    pub(crate) async fn stop(self) {
-        self.running.stop().await;
+    pub(crate) async fn stop(mut self) {
+        self.daemon.stop().await;
     }
 
     async fn get(&self, key: &str, demand: Option<Demand>) -> Result<GetConfigResponse, Status> {

@@ -6,6 +6,8 @@
 
 mod admin;
 mod admission;
+#[path = "../builder/mod.rs"]
+mod builder;
 mod bundle;
 mod callers;
 mod canary;

@@ -11,19 +11,20 @@ use meridian_control::http::console;
 use meridian_proto::admin::PublishRequest;
 use meridian_proto::config::Format;
 use meridian_replication::Handle;
-use meridian_serve::config::Limits;
+use meridian_serve::config::{self, Limits};
 use meridian_serve::grpc::Backend;
 use meridian_serve::observability::metrics::{self, Metrics};
 use meridian_serve::reads::access::Access;
-use meridian_testing::{DEADLINE, Timers};
+use meridian_testing::DEADLINE;
 use prost::Message as _;
 use sha2::{Digest as _, Sha256};
 use tonic::{Request, Status, Streaming};
 
+use crate::builder::OPERATOR_TOKEN;
 use crate::client::*;
-use crate::daemon::{FREE_PORTS, configuration, founder, set_clock, supervise, until};
+use crate::daemon::{Cluster, supervise, until};
 
-pub(crate) const OPERATOR: &str = "operator-token";
+pub(crate) const OPERATOR: &str = OPERATOR_TOKEN;
 pub(crate) const KEY: &str = "secret-abcdefghijklmnop";
 
 /// The default limits, under which a slow machine sheds no request and ends no stream.
@@ -41,7 +42,7 @@ pub(crate) struct Node {
     pub(crate) handle: Handle,
     pub(crate) tasks: Supervisor,
     metrics: Metrics,
-    _data_dir: tempfile::TempDir,
+    _cluster: Cluster,
 }
 
 impl Node {
@@ -76,25 +77,23 @@ impl Node {
     }
 
     /// Starts one of `founders` nodes. The others never start.
-    pub(crate) async fn of_cluster(founders: u16, operators: &[&str]) -> Self {
+    pub(crate) async fn of_cluster(founders: usize, operators: &[&str]) -> Self {
         Self::with(founders, operators, &limits(), &[]).await
     }
 
     pub(crate) async fn with(
-        founders: u16,
+        founders: usize,
         operators: &[&str],
         limits: &Limits,
         settings: &[(&str, &str)],
     ) -> Self {
-        set_clock();
-        let data_dir = tempfile::tempdir().unwrap();
-        let bound = Listeners::bind(&FREE_PORTS).unwrap();
-        let (address, http) = (bound.grpc.local_addr().unwrap(), bound.http.local_addr().unwrap());
-        let own = founder(1, "here", bound.peer.local_addr().unwrap(), address);
-        let nowhere = |port| SocketAddr::from(([127, 0, 0, 1], port));
-        let others = (2..=founders).map(|id| founder(id.into(), "here", nowhere(id), nowhere(id + 100)));
-        let all = own + &others.collect::<String>();
-        let mut config = configuration(data_dir.path(), 1, "here", &all, Timers::NO_ELECTIONS, settings);
+        let regions = vec!["here"; founders];
+        let mut cluster = Cluster::with_addresses(founders).with_founders(&regions, |grpc| grpc.to_string());
+        let node = &mut cluster.nodes[0];
+        node.set(settings);
+        let (address, http, bound) =
+            (node.listen.grpc, node.listen.http, Listeners::bind(&node.listen).unwrap());
+        let mut config = config::load(node.sources()).unwrap().config;
         config.operator_token_hashes = operators.iter().map(|token| Sha256::digest(token).into()).collect();
         config.limits = limits.clone();
 
@@ -110,7 +109,7 @@ impl Node {
         front
             .start_listeners(&config, state, &access, (bound.grpc, bound.http, None), &console, &tasks)
             .unwrap();
-        Self { address, http, access, handle, tasks, metrics, _data_dir: data_dir }
+        Self { address, http, access, handle, tasks, metrics, _cluster: cluster }
     }
 
     pub(crate) fn scraped(&self, name: &str) -> Option<f64> {

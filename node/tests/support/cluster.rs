@@ -1,4 +1,4 @@
-//! A cluster made by `meridian dev`.
+//! A cluster made by `meridian dev`, which writes the configurations, starts the nodes and waits for them itself.
 
 use std::collections::BTreeMap;
 use std::process::ExitStatus;
@@ -7,9 +7,10 @@ use std::sync::OnceLock;
 use meridian_testing::Timers;
 use serde_json::Value;
 
+use super::builder::settings;
 use super::command::{CommandOutput, meridian_with};
 use super::process::Process;
-use super::{SOON, reserve_ports};
+use super::{SOON, Staleness, reserve_ports};
 
 /// Nine regions and the spare node.
 const MAX_NODES: usize = 10;
@@ -57,8 +58,8 @@ impl Cluster {
 
     pub(crate) fn start_at(base_port: u16, timers: Timers, options: &[&str]) -> Self {
         let base_port = base_port.to_string();
-        let common = ["dev", "--base-port", &base_port, "--output", "json", "--until-stdin-closes"];
-        let mut dev = Process::start_member(timers, &[], common.into_iter().chain(options.iter().copied()));
+        let common = ["dev", "--base-port", &base_port, "--output", "json"];
+        let mut dev = start_member(timers, common.into_iter().chain(options.iter().copied()));
         let Some(line) = dev.line() else { panic!("dev did not start: {}", dev.stderr(SOON)) };
         let ready: Value = serde_json::from_str(&line).unwrap();
         let by_region = |key: &str| serde_json::from_value(ready[key].clone()).unwrap();
@@ -80,11 +81,7 @@ impl Cluster {
 
     /// Starts the node that `meridian dev` has only configured.
     pub(crate) fn start_spare(&self) -> Process {
-        Process::start_member(
-            Timers::NO_ELECTIONS,
-            &[],
-            ["serve", "--config", &self.one_more_config, "--until-stdin-closes"],
-        )
+        start_member(Timers::NO_ELECTIONS, ["serve", "--config", &self.one_more_config])
     }
 
     /// Runs a command as the operator. It asks the first region first, because a follower may lack the last change.
@@ -161,4 +158,8 @@ impl Drop for Cluster {
         }
         self.dev.stop_quietly(SOON);
     }
+}
+
+fn start_member<'a>(timers: Timers, arguments: impl IntoIterator<Item = &'a str>) -> Process {
+    Process::start_daemon(&settings::variables(Some(timers), Staleness::Never), &[], arguments)
 }

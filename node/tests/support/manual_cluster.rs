@@ -1,52 +1,26 @@
-//! A cluster whose nodes the test configures, starts and stops one by one. Node 1 leads until it hands over.
+//! Runs the builder's nodes as children, which the test starts and stops one by one.
 
-use std::fmt::Write as _;
-use std::fs;
-use std::path::PathBuf;
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use meridian::commands::dev::Ports;
 use meridian_serve::config::Listen;
 use meridian_testing::Timers;
 use rustix::process::Signal;
 use serde_json::Value;
-use sha2::{Digest as _, Sha256};
-use tempfile::TempDir;
 
+use super::builder;
+use super::builder::ports::Addresses;
 use super::command::{CommandOutput, meridian_with};
 use super::process::{Process, signal};
-use super::settings::NO_SHEDDING;
 use super::wire::http_get;
-use super::{SOON, Staleness, eventually, reserve_ports, until};
-
-pub(crate) const OPERATOR_TOKEN: &str = "operator-of-the-tests";
-
-pub(crate) const JOIN_TOKEN: &str = "join-the-cluster-of-the-tests";
+use super::{OPERATOR_TOKEN, SOON, Staleness, eventually, until};
 
 /// Port blocks reserved for nodes and edges that a test adds.
 const SPARE: usize = 2;
 
-pub(crate) struct ManualCluster {
-    pub(crate) nodes: Vec<Node>,
-    cluster_id: String,
-    ports: Ports,
-    directory: TempDir,
-}
+pub(crate) type ManualCluster = builder::Cluster<Process>;
 
-pub(crate) struct Node {
-    /// 0 for an edge or an agent.
-    pub(crate) id: usize,
-    pub(crate) listen: Listen,
-    pub(crate) config: PathBuf,
-    pub(crate) data_dir: PathBuf,
-    pub(crate) arguments: Vec<String>,
-    /// For the next start. A member that starts without a leader is ready only after two election timeouts.
-    pub(crate) timers: Timers,
-    /// For the next start.
-    pub(crate) staleness: Staleness,
-    process: Option<Process>,
-}
+pub(crate) type Node = builder::Node<Process>;
 
 impl ManualCluster {
     /// Configures `count` founders of cluster `acme` without starting them.
@@ -78,103 +52,12 @@ impl ManualCluster {
 
     /// Configures nodes that list `strangers` as their first founders.
     pub(crate) fn of_cluster(cluster_id: &str, count: usize, strangers: &[Listen]) -> Self {
-        let directory = tempfile::tempdir().unwrap();
-        let ports = reserve_ports(count + SPARE);
-        let own = (0..count).map(|index| ports.of_region(index));
-        let listens: Vec<Listen> = strangers.iter().copied().chain(own).collect();
-        let mut founders = String::new();
-        for (index, listen) in listens.iter().enumerate() {
-            let id = index + 1;
-            let Listen { peer, grpc, .. } = listen;
-            let _ = write!(
-                founders,
-                "[[founders]]\nnode_id = {id}\nregion = \"r{id}\"\nzone = \"a\"\npeer = \"{peer}\"\ngrpc = \"{grpc}\"\n"
-            );
-        }
-        let mut manual_cluster =
-            Self { nodes: Vec::new(), cluster_id: cluster_id.to_owned(), ports, directory };
-        for (index, listen) in listens.into_iter().enumerate().skip(strangers.len()) {
-            let id = index + 1;
-            let node = manual_cluster.node(id, &format!("r{id}"), listen, "", &founders);
-            manual_cluster.nodes.push(node);
-        }
-        manual_cluster
-    }
-
-    /// Configures a node that joins through the founders, on the spare port block `spare`.
-    pub(crate) fn joiner(&self, spare: usize, region: &str, role: &str, token: &str) -> Node {
-        assert!(spare < SPARE);
-        let seeds: Vec<_> = self.nodes.iter().map(|node| format!("\"{}\"", node.listen.peer)).collect();
-        let join = format!("seeds = [{}]\ntoken = \"{token}\"\n", seeds.join(", "));
-        let id = self.nodes.len() + 1 + spare;
-        let node = self.node(id, region, self.ports.of_region(id - 1), &join, "");
-        let text = fs::read_to_string(&node.config).unwrap();
-        fs::write(&node.config, format!("role = \"{role}\"\n{text}")).unwrap();
-        node
-    }
-
-    /// Configures an edge in region `r1`, on the spare port block `spare`.
-    pub(crate) fn edge(&self, spare: usize, upstream: &str, token: &str) -> Node {
-        assert!(spare < SPARE);
-        let listen = self.ports.of_region(self.nodes.len() + spare);
-        let Listen { grpc, http, admin, .. } = listen;
-        let data_dir = self.directory.path().join(format!("edge-data-{spare}"));
-        let config = self.directory.path().join(format!("edge-{spare}.toml"));
-        let text = format!(
-            "cluster_id = \"{}\"\nregion = \"r1\"\ndata_dir = \"{}\"\n\
-             [listen]\ngrpc = \"{grpc}\"\nhttp = \"{http}\"\nadmin = \"{admin}\"\n\
-             [upstream]\ntoken = \"{token}\"\n",
-            self.cluster_id,
-            data_dir.display(),
-        );
-        fs::write(&config, text).unwrap();
-        let arguments =
-            ["edge", "--upstream", upstream, "--config", config.to_str().unwrap(), "--until-stdin-closes"];
-        let arguments = arguments.map(str::to_owned).to_vec();
-        Node::new(0, listen, config, data_dir, arguments)
-    }
-
-    /// Configures an agent on the spare port block `spare`.
-    pub(crate) fn agent(&self, spare: usize, endpoints: &str, key: &str) -> Node {
-        assert!(spare < SPARE);
-        let listen = self.ports.of_region(self.nodes.len() + spare);
-        let data_dir = self.directory.path().join(format!("agent-cache-{spare}"));
-        let config = self.directory.path().join(format!("agent-{spare}.toml"));
-        fs::write(&config, "").unwrap();
-        let arguments = vec![
-            "agent".to_owned(),
-            format!("--cache-dir={}", data_dir.display()),
-            format!("--config={}", config.display()),
-            format!("--base-port={}", listen.grpc.port()),
-            format!("--endpoints={endpoints}"),
-            format!("--key={key}"),
-            "--until-stdin-closes".to_owned(),
-        ];
-        Node::new(0, listen, config, data_dir, arguments)
-    }
-
-    fn node(&self, id: usize, region: &str, listen: Listen, join: &str, founders: &str) -> Node {
-        let Listen { grpc, peer, http, admin, .. } = listen;
-        let data_dir = self.directory.path().join(format!("data-{id}"));
-        let config = self.directory.path().join(format!("node-{id}.toml"));
-        let sha256 = |secret: &str| hex::encode(Sha256::digest(secret));
-        let text = format!(
-            "cluster_id = \"{}\"\nnode_id = {id}\nregion = \"{region}\"\nzone = \"a\"\n\
-             data_dir = \"{}\"\ninsecure = true\n\
-             [listen]\ngrpc = \"{grpc}\"\npeer = \"{peer}\"\nhttp = \"{http}\"\nadmin = \"{admin}\"\n\
-             [auth]\noperator_token_sha256 = [\"{}\"]\n\
-             [join]\ntoken_sha256 = [\"{}\"]\n{join}\
-             [drain]\nwindow_ms = 1000\n\
-             {founders}",
-            self.cluster_id,
-            data_dir.display(),
-            sha256(OPERATOR_TOKEN),
-            sha256(JOIN_TOKEN),
-        );
-        fs::write(&config, text).unwrap();
-        let arguments = ["serve", "--config", config.to_str().unwrap(), "--until-stdin-closes"];
-        let arguments = arguments.map(str::to_owned).to_vec();
-        Node::new(id, listen, config, data_dir, arguments)
+        let mut addresses = Addresses::in_blocks(count + SPARE);
+        addresses.listens.splice(..0, strangers.iter().copied());
+        let regions: Vec<_> = (1..=strangers.len() + count).map(|id| format!("r{id}")).collect();
+        let mut cluster = Self::empty(cluster_id, addresses).with_founders(&regions, |grpc| grpc.to_string());
+        cluster.nodes.drain(..strangers.len());
+        cluster
     }
 
     pub(crate) fn start(self) -> Self {
@@ -242,7 +125,8 @@ impl ManualCluster {
 
     /// Waits for a leader and returns its index in `nodes`.
     pub(crate) fn leader(&self) -> usize {
-        eventually("a node leads", SOON, || self.status().iter().position(|node| node["is_leader"] == true))
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        eventually("all nodes name one leader", SOON, || runtime.block_on(self.agreed_leader()))
     }
 
     #[track_caller]
@@ -274,19 +158,6 @@ impl ManualCluster {
 }
 
 impl Node {
-    fn new(id: usize, listen: Listen, config: PathBuf, data_dir: PathBuf, arguments: Vec<String>) -> Self {
-        Self {
-            id,
-            listen,
-            config,
-            data_dir,
-            arguments,
-            timers: Timers::NO_ELECTIONS,
-            staleness: Staleness::Never,
-            process: None,
-        }
-    }
-
     pub(crate) fn start(&mut self) {
         self.start_with(&[]);
     }
@@ -297,8 +168,8 @@ impl Node {
     }
 
     pub(crate) fn start_with(&mut self, variables: &[(&str, &str)]) {
-        assert!(self.process.is_none(), "it runs already");
-        self.process = Some(self.spawn_with(variables));
+        assert!(self.running.is_none(), "it runs already");
+        self.running = Some(self.spawn_with(variables));
     }
 
     /// Another process with the same configuration.
@@ -307,12 +178,7 @@ impl Node {
     }
 
     fn spawn_with(&self, variables: &[(&str, &str)]) -> Process {
-        let variables = [&self.staleness.variables(), variables].concat();
-        let arguments = self.arguments.iter().map(String::as_str);
-        match self.id {
-            0 => Process::start_with(&[&NO_SHEDDING, &variables[..]].concat(), arguments),
-            _ => Process::start_member(self.timers, &variables, arguments),
-        }
+        Process::start_daemon(&self.variables(), variables, self.arguments.iter().map(String::as_str))
     }
 
     /// Starts a node that must exit by itself, and returns its exit code and output.
@@ -344,11 +210,11 @@ impl Node {
     }
 
     pub(crate) fn pid(&self) -> u32 {
-        self.process.as_ref().expect("it runs").pid()
+        self.running.as_ref().expect("it runs").pid()
     }
 
     pub(crate) fn wait_says(&self, text: &str) {
-        self.process.as_ref().expect("it runs").wait_says(text);
+        self.running.as_ref().expect("it runs").wait_says(text);
     }
 
     pub(crate) fn wait_ready(&self) {
@@ -377,7 +243,7 @@ impl Node {
     }
 
     pub(crate) fn stop(&mut self) -> ExitStatus {
-        self.process.take().expect("it runs").stop(SOON)
+        self.running.take().expect("it runs").stop(SOON)
     }
 
     /// Asks the node to leave the cluster and exit.
@@ -388,21 +254,21 @@ impl Node {
 
     /// Waits for the exit, and returns the exit code and output.
     pub(crate) fn end(&mut self) -> (i32, String) {
-        self.process.take().expect("it runs").finish()
+        self.running.take().expect("it runs").finish()
     }
 
     pub(crate) fn wait_end(&mut self, within: Duration) -> ExitStatus {
-        self.process.take().expect("it runs").wait(within)
+        self.running.take().expect("it runs").wait(within)
     }
 
     pub(crate) fn kill_and_read(&mut self) -> String {
-        let mut process = self.process.take().expect("it runs");
+        let mut process = self.running.take().expect("it runs");
         process.kill();
         process.stderr(SOON) + &process.rest()
     }
 
     pub(crate) fn kill(&mut self) {
-        self.process.take().expect("it runs").kill();
+        self.running.take().expect("it runs").kill();
     }
 }
 

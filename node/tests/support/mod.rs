@@ -4,6 +4,8 @@
 
 mod addresses;
 pub(crate) mod agent;
+#[path = "../builder/mod.rs"]
+mod builder;
 mod cluster;
 mod collector;
 mod command;
@@ -13,7 +15,6 @@ mod fixture;
 mod grpc;
 pub(crate) mod issuer;
 mod manual_cluster;
-mod ports;
 mod process;
 pub(crate) mod released;
 pub(crate) mod rollouts;
@@ -25,6 +26,9 @@ mod wait;
 mod wire;
 
 pub(crate) use addresses::fetch_from;
+pub(crate) use builder::ports::reserve_ports;
+pub(crate) use builder::settings::Staleness;
+pub(crate) use builder::{JOIN_TOKEN, OPERATOR_TOKEN};
 pub(crate) use cluster::{Cluster, TLS_FILES, shared};
 pub(crate) use collector::{Behavior, Collector, Span, texts};
 pub(crate) use command::{CommandOutput, meridian, meridian_with};
@@ -32,10 +36,9 @@ pub(crate) use cut::Cut;
 pub(crate) use documents::{file, gates, without_time};
 pub(crate) use fixture::Fixture;
 pub(crate) use grpc::{admin, bearer, channel, statsig};
-pub(crate) use manual_cluster::{JOIN_TOKEN, ManualCluster, Node, OPERATOR_TOKEN};
-pub(crate) use ports::reserve_ports;
+pub(crate) use manual_cluster::{ManualCluster, Node};
 pub(crate) use process::{Process, command, is_alive, signal};
-pub(crate) use settings::{LAPSE, NO_PAUSES, SOON, Staleness, patience, patient_client, patient_options};
+pub(crate) use settings::{LAPSE, NO_PAUSES, SOON, patience, patient_client, patient_options};
 pub(crate) use team::Team;
 pub(crate) use turn::run_alone;
 pub(crate) use wait::{eventually, until};

@@ -6,13 +6,11 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use meridian_testing::Timers;
 use rustix::process::{Pid, Signal, kill_process, test_kill_process};
 
-use super::settings::{NO_SHEDDING, timer_variables};
 use super::turn::{runs_alone, wait_for_turn};
 use super::wait::{Transcript, pause};
-use super::{NO_PAUSES, SOON, Staleness, patience, until};
+use super::{NO_PAUSES, SOON, patience, until};
 
 /// Killed on drop.
 pub(crate) struct Process {
@@ -28,17 +26,16 @@ impl Process {
         Self::start_with(&[], arguments)
     }
 
-    /// Starts `serve` or `dev`, whose nodes neither shed load nor become stale unless `variables` say so.
-    pub(crate) fn start_member<'a>(
-        timers: Timers,
+    /// Starts a daemon that stops when its stdin closes. `variables` override the builder's `settings`.
+    pub(super) fn start_daemon<'a>(
+        settings: &[(String, String)],
         variables: &[(&str, &str)],
         arguments: impl IntoIterator<Item = &'a str>,
     ) -> Self {
-        let timers = timer_variables(timers);
-        let timers = timers.each_ref().map(|(name, value)| (*name, value.as_str()));
+        let settings: Vec<_> = settings.iter().map(|(name, value)| (name.as_str(), value.as_str())).collect();
         Self::start_with(
-            &[&timers[..], &NO_SHEDDING, &Staleness::Never.variables(), variables].concat(),
-            arguments,
+            &[&settings, variables].concat(),
+            arguments.into_iter().chain(["--until-stdin-closes"]),
         )
     }
 

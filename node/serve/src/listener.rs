@@ -6,10 +6,10 @@
 //! |---|---|---|
 //! | PROXY header | required from named proxies, refused from others | closed |
 //! | network filter | allowed and denied networks, also after a reload | closed; 403 behind an HTTP proxy |
-//! | lobby | `limits.connections`, `limits.connections_per_peer`, file descriptors | an older connection without a slot is closed |
-//! | TLS handshake, in the lobby | timeout; the authority of a client certificate, also after a reload | closed |
+//! | pending pool | `limits.connections`, `limits.connections_per_peer`, file descriptors | an older connection without a slot is closed |
+//! | TLS handshake, while pending | timeout; the authority of a client certificate, also after a reload | closed |
 //! | first request | timeout, header size | closed |
-//! | slot, for a valid credential | the same limits, less the lobby | no stream; closed after the response |
+//! | slot, for a valid credential | the same limits, less the pending pool | no stream; closed after the response |
 //! | further requests | concurrent streams, resets, control frames, header size | closed |
 //! | request bodies | minimum throughput; as many slow ones as connections | one of the heaviest address fails |
 //! | responses | minimum throughput | stream reset; closed if it was the last stream |

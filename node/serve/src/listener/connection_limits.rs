@@ -114,7 +114,7 @@ impl ConnectionLimits {
         self.shared.door.lock().open()
     }
 
-    /// Reaches 1 when only the room of the lobby is left.
+    /// Reaches 1 when only the pending pool is left.
     pub(crate) fn fullness(&self) -> f64 {
         self.taken() as f64 / slots_of(self.shared.count) as f64
     }
@@ -145,7 +145,7 @@ impl ConnectionLimits {
     }
 
     /// Waits while many evicted connections are still open. A burst of newcomers would otherwise pass through the
-    /// whole lobby before the task of any of them has run.
+    /// whole pending pool before the task of any of them has run.
     pub(super) async fn keep_pace(&self) {
         let Shared { door, count, per_peer, left, .. } = &*self.shared;
         let limit = *count.min(per_peer);

@@ -1,15 +1,15 @@
 //! Decides which connections stay when a node or an address has too many. It has no clock and no socket.
 //!
-//! Each connection begins in the lobby, and gets a slot when a request shows a valid credential. The lobby has all the
+//! Each connection begins in the pending pool, and gets a slot when a request shows a valid credential. That pool has all the
 //! room that the slots leave, and the slots always leave some. So the node hears every newcomer:
 //!
 //! | what is full | what happens |
 //! |---|---|
-//! | the lobby | The oldest connection of its heaviest address is evicted. |
+//! | the pending pool | The oldest connection of its heaviest address is evicted. |
 //! | the slots | The newcomer displaces an idle visitor, or else a heavier party. A visitor does so only for a stream. |
-//! | the slots, and no party is heavier | The newcomer stays in the lobby. It is answered, but gets no stream. |
+//! | the slots, and no party is heavier | The newcomer stays pending. It is answered, but gets no stream. |
 //!
-//! A displaced connection returns to the lobby, where it finishes its responses.
+//! A displaced connection returns to the pending pool, where it finishes its responses.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -23,13 +23,13 @@ use tokio_util::sync::CancellationToken;
 use crate::claimant::{Claimant, Party};
 use crate::trial::{self, Bug};
 
-/// The lobby keeps one connection in this many.
-const LOBBY_SHARE: usize = 32;
+/// The pending pool keeps one connection in this many.
+const PENDING_SHARE: usize = 32;
 
-/// Under a low limit the lobby keeps one in [`SMALL_LOBBY_SHARE`], up to this many, so that a burst of newcomers does
-/// not evict a client before its first request.
-const SMALL_LOBBY: usize = 64;
-const SMALL_LOBBY_SHARE: usize = 8;
+/// Under a low limit the pending pool keeps one in [`SMALL_PENDING_SHARE`], up to this many, so that a burst of
+/// newcomers does not evict a client before its first request.
+const SMALL_PENDING_POOL: usize = 64;
+const SMALL_PENDING_SHARE: usize = 8;
 
 pub(super) type Id = u64;
 
@@ -37,7 +37,7 @@ pub(super) type Id = u64;
 pub(super) struct Door {
     limit: usize,
     connections: HashMap<Id, Connection>,
-    lobby: Slots<Peer, Id>,
+    pending: Slots<Peer, Id>,
     slots: Slots<Party, Id>,
     /// The same connections as `slots`, by address and credential.
     slots_by_address: Slots<Party, Id>,
@@ -89,15 +89,15 @@ struct Connection {
 
 #[derive(Debug)]
 enum Place {
-    Lobby(Slot),
+    Pending(Slot),
     Slot { of_node: Slot, of_address: Slot },
     Outside,
 }
 
 /// How many of `limit` connections can have a slot.
 pub(super) fn slots_of(limit: usize) -> usize {
-    let lobby = (limit / LOBBY_SHARE).max(limit.div_ceil(SMALL_LOBBY_SHARE).min(SMALL_LOBBY));
-    (limit - lobby).max(1)
+    let pending = (limit / PENDING_SHARE).max(limit.div_ceil(SMALL_PENDING_SHARE).min(SMALL_PENDING_POOL));
+    (limit - pending).max(1)
 }
 
 impl Door {
@@ -105,7 +105,7 @@ impl Door {
         Self {
             limit,
             connections: HashMap::default(),
-            lobby: Slots::default(),
+            pending: Slots::default(),
             slots: Slots::default(),
             slots_by_address: Slots::default(),
             idle_visitors: BTreeSet::new(),
@@ -114,7 +114,7 @@ impl Door {
     }
 
     pub(super) fn open(&self) -> usize {
-        self.lobby.held(&[]) + self.slots.held(&[])
+        self.pending.held(&[]) + self.slots.held(&[])
     }
 
     /// The connections that are evicted, and whose tasks have not closed them yet.
@@ -123,14 +123,14 @@ impl Door {
     }
 
     pub(super) fn open_from(&self, peer: Peer) -> usize {
-        self.lobby.held(&[peer]) + self.slots_by_address.held(&[Party::Address(peer)])
+        self.pending.held(&[peer]) + self.slots_by_address.held(&[Party::Address(peer)])
     }
 
-    /// Takes a new connection into the lobby. That fails only under a limit of 1, which leaves no lobby.
+    /// Takes a new connection into the pending pool. That fails only under a limit of 1, which leaves no pending pool.
     pub(super) fn enter(&mut self, source: Source, signals: Arc<Signals>) -> Result<Id, Shortage> {
-        self.make_room_in_lobby(source)?;
+        self.evict_pending_if_full(source)?;
         self.last_id += 1;
-        let place = Place::Lobby(self.lobby.insert(&[source.peer], false, self.last_id));
+        let place = Place::Pending(self.pending.insert(&[source.peer], false, self.last_id));
         self.connections.insert(self.last_id, Connection { source, place, shortage: None, signals });
         Ok(self.last_id)
     }
@@ -141,9 +141,9 @@ impl Door {
             return Ok(());
         }
         self.vacate(id);
-        self.make_room_in_lobby(source)?;
+        self.evict_pending_if_full(source)?;
         self.connection(id).source = source;
-        self.put_in_lobby(id);
+        self.set_pending(id);
         Ok(())
     }
 
@@ -197,18 +197,18 @@ impl Door {
         self.connections.remove(&id);
     }
 
-    fn make_room_in_lobby(&mut self, source: Source) -> Result<(), Shortage> {
+    fn evict_pending_if_full(&mut self, source: Source) -> Result<(), Shortage> {
         let (shortage, evicted) = if self.open_from(source.peer) >= source.limit {
-            (Shortage::Address, self.lobby.heaviest(&[source.peer]))
+            (Shortage::Address, self.pending.heaviest(&[source.peer]))
         } else if self.open() >= self.limit {
-            (Shortage::Node, self.lobby.heaviest(&[]))
+            (Shortage::Node, self.pending.heaviest(&[]))
         } else {
             return Ok(());
         };
         if trial::has(Bug::LobbyGoesInOrderOfArrival) {
             return Err(shortage);
         }
-        let id = *evicted.and_then(|slot| self.lobby.get(slot)).ok_or(shortage)?;
+        let id = *evicted.and_then(|slot| self.pending.get(slot)).ok_or(shortage)?;
         self.vacate(id);
         let connection = self.connection(id);
         connection.set_shortage(Some(shortage));
@@ -226,21 +226,21 @@ impl Door {
 
     fn displace(&mut self, id: Id, shortage: Shortage) {
         self.vacate(id);
-        self.put_in_lobby(id);
+        self.set_pending(id);
         let connection = self.connection(id);
         connection.set_shortage(Some(shortage));
         connection.signals.displaced.cancel();
     }
 
-    fn put_in_lobby(&mut self, id: Id) {
+    fn set_pending(&mut self, id: Id) {
         let peer = self.source(id).peer;
-        self.connection(id).place = Place::Lobby(self.lobby.insert(&[peer], false, id));
+        self.connection(id).place = Place::Pending(self.pending.insert(&[peer], false, id));
     }
 
     fn vacate(&mut self, id: Id) {
         match std::mem::replace(&mut self.connection(id).place, Place::Outside) {
-            Place::Lobby(slot) => {
-                self.lobby.remove(slot);
+            Place::Pending(slot) => {
+                self.pending.remove(slot);
             }
             Place::Slot { of_node, of_address } => {
                 self.slots.remove(of_node);

@@ -55,14 +55,14 @@ impl Door {
 }
 
 #[test]
-fn slots_leave_a_lobby() {
+fn slots_leave_a_pending_pool() {
     for (limit, slots) in [(1, 1), (2, 1), (LIMIT, SLOTS), (200, 175), (1_000, 936), (20_000, 19_375)] {
         assert_eq!(slots_of(limit), slots, "{limit}");
     }
 }
 
 #[test]
-fn full_lobby_evicts_the_heaviest_address_and_then_the_oldest() {
+fn full_pending_pool_evicts_the_heaviest_address_and_then_the_oldest() {
     let mut door = Door::new(4);
     let [oldest, heavy, ..] = [1, 2, 2, 3].map(|host| door.knock(source(host, 4)));
     door.knock(source(4, 4));

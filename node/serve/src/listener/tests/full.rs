@@ -12,7 +12,7 @@ async fn is_closed(socket: &mut TcpStream) -> bool {
 }
 
 #[tokio::test]
-async fn listeners_share_a_lobby_that_evicts_the_silent() {
+async fn listeners_share_a_pending_pool_that_evicts_the_silent() {
     let places = ConnectionLimits::new(1, 1);
     let one = start(|options| options.places = places.clone()).await;
     let other = start(|options| options.places = places.clone()).await;

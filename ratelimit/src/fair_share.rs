@@ -1,13 +1,13 @@
 //! The rule by which clients share a limit that runs low: the heaviest is refused first.
 //!
-//! A request belongs to a path of parties, such as project, environment, key and client. Among the members of one
-//! parent, the party that was served most is in front. Every other party has a **credit**: how far it is behind.
+//! A request belongs to a path of tenants, such as project, environment, key and client. Among the members of one
+//! parent, the tenant that was served most is in front. Every other tenant has a **credit**: how far it is behind.
 //! The credits along the path add up to the request's [`Priority`].
 //!
 //! A client in a loop is in front, so it gets only what is left over. A client that polls is far behind, and goes
 //! first. Two loops stay level, so they get equal parts. This is max-min fairness at each level.
 //!
-//! A party saves up at most one **allowance** of credit, so that a quiet past buys no flood. A key's addresses
+//! A tenant saves up at most one **allowance** of credit, so that a quiet past buys no flood. A key's addresses
 //! therefore add at most one allowance, however many they are, and the keys beside it make up for that.
 
 use std::collections::HashMap;
@@ -20,10 +20,10 @@ use governor::nanos::Nanos;
 use crate::rejection::Demand;
 use crate::retry_after::RetryQueue;
 
-/// A party that is being refused saves up this many allowances, so that it can outbid all levels below a rival.
+/// A tenant that is being refused saves up this many allowances, so that it can outbid all levels below a rival.
 const ALLOWANCES_WHEN_REFUSED: f64 = 16.0;
 
-/// A party counts as being refused for this long. A client that obeys `Retry-After` returns later.
+/// A tenant counts as being refused for this long. A client that obeys `Retry-After` returns later.
 const REFUSED_FOR: Duration = Duration::from_secs(1);
 
 /// The credit of a client that is being refused counts this much, so that new loops fall behind at once.
@@ -32,21 +32,21 @@ const IMPATIENT: f64 = 0.25;
 /// What a public key above its share loses, in allowances. It is more than the credit of a new visitor.
 const YIELDED: f64 = 1.25;
 
-/// A party is forgotten after one or two generations without a request. It then counts as light.
+/// A tenant is forgotten after one or two generations without a request. It then counts as light.
 const GENERATION: Duration = Duration::from_secs(10);
 
 /// Each generation takes at most 3.2 MB. A flood of addresses only ends it sooner, and a loop stays known.
-const PARTIES_PER_GENERATION: usize = 57_000;
+const TENANTS_PER_GENERATION: usize = 57_000;
 
 /// The ID lists that one client can borrow. SDKs ask for the index, and for each list.
 const MAX_LOANS_PER_CLIENT: u32 = 100;
 
-/// The parties of a request at one limit, each by its hash.
+/// The tenants of a request at one limit, each by its hash.
 #[derive(Debug)]
 pub(crate) struct Path {
     pub(crate) limit: u64,
     /// From the widest to the client.
-    pub(crate) parties: Vec<u64>,
+    pub(crate) tenants: Vec<u64>,
     /// In requests.
     pub(crate) allowance: f64,
     /// Whether the request gives way to those of servers' keys.
@@ -58,7 +58,7 @@ pub(crate) struct Path {
 pub(crate) struct Priority(pub(crate) f64);
 
 #[derive(Debug)]
-struct Party {
+struct Tenant {
     /// On the scale of its parent's `front`.
     served: f64,
     /// The most that one of its members was served.
@@ -71,8 +71,8 @@ struct Party {
 /// Has no entry while no limit runs low.
 #[derive(Debug, Default)]
 pub(crate) struct FairShares {
-    current: HashMap<u64, Party, FixedState>,
-    previous: HashMap<u64, Party, FixedState>,
+    current: HashMap<u64, Tenant, FixedState>,
+    previous: HashMap<u64, Tenant, FixedState>,
     began: Nanos,
 }
 
@@ -80,22 +80,22 @@ impl FairShares {
     /// Judges a request, and changes no account.
     pub(crate) fn judge(&mut self, path: &Path, now: Nanos) -> (Priority, Demand) {
         self.forget(now);
-        let mut front = self.party(path.limit).front;
+        let mut front = self.tenant(path.limit).front;
         let mut above = 0.0;
         let mut own = 0.0;
         let mut is_refused = false;
-        for id in &path.parties {
-            let party = self.party(*id);
-            is_refused = party.refused_until > now;
+        for id in &path.tenants {
+            let tenant = self.tenant(*id);
+            is_refused = tenant.refused_until > now;
             let most = path.allowance * if is_refused { ALLOWANCES_WHEN_REFUSED } else { 1.0 };
-            if party.served < front - most {
-                party.served = front - most;
-                // The party leaves a part of its share unused, so all its members are light.
-                party.front += path.allowance;
+            if tenant.served < front - most {
+                tenant.served = front - most;
+                // The tenant leaves a part of its share unused, so all its members are light.
+                tenant.front += path.allowance;
             }
             above += own;
-            own = (front - party.served) / path.allowance;
-            front = party.front;
+            own = (front - tenant.served) / path.allowance;
+            front = tenant.front;
         }
         let demand = if own >= 0.5 && !is_refused { Demand::Light } else { Demand::Heavy };
         let mut credit = above + if is_refused { own * IMPATIENT } else { own };
@@ -108,11 +108,11 @@ impl FairShares {
     /// Records that a request of this weight is served.
     pub(crate) fn charge(&mut self, path: &Path, weight: f64) {
         let mut parent = path.limit;
-        for id in &path.parties {
-            let party = self.party(*id);
-            party.served += weight;
-            let served = party.served;
-            let front = &mut self.party(parent).front;
+        for id in &path.tenants {
+            let tenant = self.tenant(*id);
+            tenant.served += weight;
+            let served = tenant.served;
+            let front = &mut self.tenant(parent).front;
             *front = front.max(served);
             parent = *id;
         }
@@ -121,26 +121,26 @@ impl FairShares {
     /// Records a refusal, and returns the queue that spreads its retry. A heavy client has its own, so that it delays
     /// no other client. Light clients share that of their key.
     pub(crate) fn refuse(&mut self, path: &Path, demand: Demand, now: Nanos) -> &RetryQueue {
-        for id in &path.parties {
-            self.party(*id).refused_until = now + REFUSED_FOR;
+        for id in &path.tenants {
+            self.tenant(*id).refused_until = now + REFUSED_FOR;
         }
-        let owner = path.parties.iter().rev().nth(usize::from(demand == Demand::Light));
-        &self.party(*owner.unwrap_or(&path.limit)).retries
+        let owner = path.tenants.iter().rev().nth(usize::from(demand == Demand::Light));
+        &self.tenant(*owner.unwrap_or(&path.limit)).retries
     }
 
     /// Whether the client may exceed the limit by one more request. A limit lends `most` until it is forgotten.
     pub(crate) fn lend(&mut self, path: &Path, most: u32) -> bool {
-        let Some(client) = path.parties.last() else { return false };
-        let may = self.party(*client).loans < MAX_LOANS_PER_CLIENT && self.party(path.limit).loans < most;
+        let Some(client) = path.tenants.last() else { return false };
+        let may = self.tenant(*client).loans < MAX_LOANS_PER_CLIENT && self.tenant(path.limit).loans < most;
         for id in [*client, path.limit] {
-            self.party(id).loans += u32::from(may);
+            self.tenant(id).loans += u32::from(may);
         }
         may
     }
 
-    fn party(&mut self, id: u64) -> &mut Party {
+    fn tenant(&mut self, id: u64) -> &mut Tenant {
         self.current.entry(id).or_insert_with(|| {
-            self.previous.remove(&id).unwrap_or_else(|| Party {
+            self.previous.remove(&id).unwrap_or_else(|| Tenant {
                 served: f64::NEG_INFINITY,
                 front: 0.0,
                 refused_until: Nanos::new(0),
@@ -150,12 +150,12 @@ impl FairShares {
         })
     }
 
-    /// Runs only between requests, so that no party outlives its parent.
+    /// Runs only between requests, so that no tenant outlives its parent.
     fn forget(&mut self, now: Nanos) {
         let age = Duration::from(now.saturating_sub(self.began));
         if age >= 2 * GENERATION {
             *self = Self { began: now, ..Self::default() };
-        } else if age >= GENERATION || self.current.len() >= PARTIES_PER_GENERATION {
+        } else if age >= GENERATION || self.current.len() >= TENANTS_PER_GENERATION {
             mem::swap(&mut self.current, &mut self.previous);
             self.current.clear();
             self.began = now;

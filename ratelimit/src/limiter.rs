@@ -83,7 +83,7 @@ pub struct Limiter<N, K> {
 pub struct Turn {
     /// The request must wait this long for its tokens.
     pub wait: Duration,
-    /// Its parties at each limit that runs low.
+    /// Its tenants at each limit that runs low.
     paths: Vec<Path>,
     /// The limits that it exceeds by a loan.
     lenders: Vec<Limit>,
@@ -224,7 +224,7 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
         Err(LimitError::new(Limit::Pressure, delay, None).of(reported(request, demand)))
     }
 
-    /// The parties that share `limit`, down to the client.
+    /// The tenants that share `limit`, down to the client.
     fn path(&self, limit: Limit, request: &Request<'_, N, K>, allowance: f64) -> Path {
         let hash = &self.hasher;
         let peer = hash.hash_one(request.peer);
@@ -249,9 +249,9 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
             *parent = hash.hash_one((*parent, member));
             Some(*parent)
         };
-        let parties = Vec::from_iter(members.iter().scan(limit, below));
-        // The clients of one key or address have no party above them that could exceed its share.
-        Path { limit, yields: yields && parties.len() > 1, parties, allowance }
+        let tenants = Vec::from_iter(members.iter().scan(limit, below));
+        // The clients of one key or address have no tenant above them that could exceed its share.
+        Path { limit, yields: yields && tenants.len() > 1, tenants, allowance }
     }
 
     /// Replaces the default quotas. The tables keep their size.
@@ -282,8 +282,8 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
         ]
     }
 
-    /// The parties whose shares the node remembers.
-    pub fn parties(&self) -> usize {
+    /// The tenants whose shares the node remembers.
+    pub fn tenants(&self) -> usize {
         self.shares.lock().len()
     }
 }

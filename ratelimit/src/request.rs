@@ -21,7 +21,7 @@ pub enum Sender<'a, N, K> {
     Token(K),
     /// A health check or a sign-in, which need no credential.
     Probe,
-    /// All requests without a valid credential are one party.
+    /// All requests without a valid credential are one tenant.
     Keyless,
 }
 

@@ -1,9 +1,9 @@
 //! Shares what clients hold, such as streams or connections, by max-min fairness.
 //!
-//! A slot belongs to each party of its path, for example project, environment, key and address. When the slots are
-//! used up, a newcomer displaces a slot of the heaviest party, at the first level where that party would still hold no
-//! less than the newcomer's. Equal parties thus never displace each other, and the levels below a party gain it nothing.
-//! Of two equally heavy parties, one that has only public keys yields.
+//! A slot belongs to each tenant of its path, for example project, environment, key and address. When the slots are
+//! used up, a newcomer displaces a slot of the heaviest tenant, at the first level where that tenant would still hold no
+//! less than the newcomer's. Equal tenants thus never displace each other, and the levels below a tenant gain it nothing.
+//! Of two equally heavy tenants, one that has only public keys yields.
 //!
 //! A slot weighs 1 until it grows, so the same rule shares bytes.
 //!
@@ -15,13 +15,13 @@ use std::hash::Hash;
 
 use foldhash::HashMap;
 
-/// `K` names a party within its parent, and `T` is what the caller needs to end a displaced holder.
+/// `K` names a tenant within its parent, and `T` is what the caller needs to end a displaced holder.
 #[derive(Debug)]
 pub struct Slots<K, T> {
-    /// By parent and name. A party without slots has no entry.
+    /// By parent and name. A tenant without slots has no entry.
     ids: HashMap<(Id, K), Id>,
-    parties: HashMap<Id, Party<K>>,
-    /// By parent. The last party of a parent is its heaviest, and the oldest of those.
+    tenants: HashMap<Id, Tenant<K>>,
+    /// By parent. The last tenant of a parent is its heaviest, and the oldest of those.
     ranking: BTreeSet<(Id, Weight, Reverse<Id>)>,
     slots: BTreeMap<Slot, Entry<T>>,
     total: usize,
@@ -47,13 +47,13 @@ type Id = u64;
 const ROOT: Id = 0;
 
 #[derive(Debug)]
-struct Party<K> {
+struct Tenant<K> {
     parent: Id,
     name: K,
     weight: Weight,
 }
 
-/// Of two parties that hold as much, the one with more public slots is heavier.
+/// Of two tenants that hold as much, the one with more public slots is heavier.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 struct Weight {
     held: usize,
@@ -62,13 +62,13 @@ struct Weight {
 
 impl<K, T> Default for Slots<K, T> {
     fn default() -> Self {
-        let (ids, parties) = Default::default();
-        Self { ids, parties, ranking: BTreeSet::new(), slots: BTreeMap::new(), total: 0, last_id: ROOT }
+        let (ids, tenants) = Default::default();
+        Self { ids, tenants, ranking: BTreeSet::new(), slots: BTreeMap::new(), total: 0, last_id: ROOT }
     }
 }
 
 impl<K: Hash + Eq + Clone, T> Slots<K, T> {
-    /// The slot that a newcomer may take when the party `path[..full]` is at its bound. With `None` it must be refused.
+    /// The slot that a newcomer may take when the tenant `path[..full]` is at its bound. With `None` it must be refused.
     pub fn rival(&self, path: &[K], is_public: bool, full: usize) -> Option<Slot> {
         self.rival_for(1, path, is_public, full)
     }
@@ -78,7 +78,7 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
         let mut parent = self.find(&path[..full])?;
         for name in &path[full..] {
             let own = self.ids.get(&(parent, name.clone()));
-            let weight = own.map_or_else(Weight::default, |own| self.parties[own].weight);
+            let weight = own.map_or_else(Weight::default, |own| self.tenants[own].weight);
             let (heaviest, rival_weight) = self.heaviest_in(parent)?;
             if rival_weight.yields_to(weight.plus(amount, is_public)) {
                 return self.first_to_go(heaviest);
@@ -88,24 +88,24 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
         None
     }
 
-    /// The oldest slot of the heaviest client within a party. The empty path stands for all parties.
-    pub fn heaviest(&self, party: &[K]) -> Option<Slot> {
-        self.first_to_go(self.find(party)?)
+    /// The oldest slot of the heaviest client within a tenant. The empty path stands for all tenants.
+    pub fn heaviest(&self, tenant: &[K]) -> Option<Slot> {
+        self.first_to_go(self.find(tenant)?)
     }
 
-    /// The weight of a party's slots. The empty path stands for all parties.
-    pub fn held(&self, party: &[K]) -> usize {
-        match self.find(party) {
+    /// The weight of a tenant's slots. The empty path stands for all tenants.
+    pub fn held(&self, tenant: &[K]) -> usize {
+        match self.find(tenant) {
             Some(ROOT) => self.total,
-            Some(id) => self.parties[&id].weight.held,
+            Some(id) => self.tenants[&id].weight.held,
             None => 0,
         }
     }
 
-    /// The most slots of one party whose name passes. Unlike the other calls, it visits all parties.
+    /// The most slots of one tenant whose name passes. Unlike the other calls, it visits all tenants.
     pub fn most_held(&self, passes: impl Fn(&K) -> bool) -> usize {
-        let parties = self.parties.values().filter(|party| passes(&party.name));
-        parties.map(|party| party.weight.held).max().unwrap_or(0)
+        let tenants = self.tenants.values().filter(|tenant| passes(&tenant.name));
+        tenants.map(|tenant| tenant.weight.held).max().unwrap_or(0)
     }
 
     /// No path may be the beginning of another one.
@@ -115,8 +115,8 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
             let parent = client;
             client = *self.ids.entry((parent, name.clone())).or_insert_with(|| {
                 self.last_id += 1;
-                let party = Party { parent, name: name.clone(), weight: Weight::default() };
-                self.parties.insert(self.last_id, party);
+                let tenant = Tenant { parent, name: name.clone(), weight: Weight::default() };
+                self.tenants.insert(self.last_id, tenant);
                 self.last_id
             });
         }
@@ -148,8 +148,8 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
         Some(holder)
     }
 
-    fn find(&self, party: &[K]) -> Option<Id> {
-        party.iter().try_fold(ROOT, |parent, name| self.ids.get(&(parent, name.clone())).copied())
+    fn find(&self, tenant: &[K]) -> Option<Id> {
+        tenant.iter().try_fold(ROOT, |parent, name| self.ids.get(&(parent, name.clone())).copied())
     }
 
     fn heaviest_in(&self, parent: Id) -> Option<(Id, Weight)> {
@@ -166,16 +166,16 @@ impl<K: Hash + Eq + Clone, T> Slots<K, T> {
         Some(*oldest)
     }
 
-    /// Changes a party and all above it.
+    /// Changes a tenant and all above it.
     fn reweigh(&mut self, mut id: Id, change: impl Fn(Weight) -> Weight) {
-        while let Some(party) = self.parties.get_mut(&id) {
-            let parent = party.parent;
-            self.ranking.remove(&(parent, party.weight, Reverse(id)));
-            party.weight = change(party.weight);
-            if party.weight.held > 0 {
-                self.ranking.insert((parent, party.weight, Reverse(id)));
-            } else if let Some(party) = self.parties.remove(&id) {
-                self.ids.remove(&(parent, party.name));
+        while let Some(tenant) = self.tenants.get_mut(&id) {
+            let parent = tenant.parent;
+            self.ranking.remove(&(parent, tenant.weight, Reverse(id)));
+            tenant.weight = change(tenant.weight);
+            if tenant.weight.held > 0 {
+                self.ranking.insert((parent, tenant.weight, Reverse(id)));
+            } else if let Some(tenant) = self.tenants.remove(&id) {
+                self.ids.remove(&(parent, tenant.name));
             }
             id = parent;
         }

@@ -1,4 +1,4 @@
-//! The parties that share a node's streams and connections, by the rule of [`meridian_ratelimit::slots`].
+//! The tenants that share a node's streams and connections, by the rule of [`meridian_ratelimit::slots`].
 
 use meridian_model::{EnvironmentRef, KeyId, Name};
 use meridian_ratelimit::Peer;
@@ -14,7 +14,7 @@ pub(crate) enum Claimant<'a> {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
-pub(crate) enum Party {
+pub(crate) enum Tenant {
     /// All tokens together count like one project, so that a team gains no slots by creating tokens.
     Tokens,
     Project(Name),
@@ -26,14 +26,14 @@ pub(crate) enum Party {
 
 impl Claimant<'_> {
     /// Ends with the credential and the address.
-    pub(crate) fn path(self, from: Peer) -> Vec<Party> {
-        let (credential, address) = (Party::Credential(self.id()), Party::Address(from));
+    pub(crate) fn path(self, from: Peer) -> Vec<Tenant> {
+        let (credential, address) = (Tenant::Credential(self.id()), Tenant::Address(from));
         match self {
-            Self::Token(_) => vec![Party::Tokens, credential, address],
+            Self::Token(_) => vec![Tenant::Tokens, credential, address],
             Self::Server(at, _) | Self::Visitor(at, _) => {
                 vec![
-                    Party::Project(at.project.clone()),
-                    Party::Environment(at.environment.clone()),
+                    Tenant::Project(at.project.clone()),
+                    Tenant::Environment(at.environment.clone()),
                     credential,
                     address,
                 ]

@@ -24,7 +24,7 @@
 //! | [`listener`] | connections and their limits |
 //! | [`room`] | the bytes and places that clients hold, shared fairly |
 //! | [`trial`] | small rooms and planted bugs, for a generated test |
-//! | `claimant` | the parties that share streams and connections |
+//! | `claimant` | the tenants that share streams and connections |
 //! | [`lifecycle`] | serving state and health |
 //! | [`objects`] | indexes of documents, and kept answers about their objects |
 //! | [`render`] | content codings, patches and their cache |

@@ -1,7 +1,7 @@
 //! Bytes or places that clients hold, shared by the rule of [`meridian_ratelimit::slots`] (ADR 0057).
 //!
 //! A room has no queue, so a client that stalls keeps no other one waiting. When the room is full, a claim displaces
-//! those of a heavier party, or is refused. The holder of a displaced claim must let go of what it holds.
+//! those of a heavier tenant, or is refused. The holder of a displaced claim must let go of what it holds.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -16,7 +16,7 @@ use meridian_ratelimit::{Limit, LimitError, Peer, RetryAfter};
 use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
-use crate::claimant::{Claimant, Party};
+use crate::claimant::{Claimant, Tenant};
 use crate::trial::{self, Bug};
 
 /// What a request holds besides its body. It bounds the number of small uploads.
@@ -30,14 +30,14 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
 #[derive(Clone, Debug)]
 pub struct Room {
     /// Each slot has the token that displaces its claim.
-    slots: Arc<Mutex<Slots<Party, CancellationToken>>>,
+    slots: Arc<Mutex<Slots<Tenant, CancellationToken>>>,
     capacity: usize,
 }
 
-/// The parties for which a claim counts.
+/// The tenants for which a claim counts.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Client {
-    path: Vec<Party>,
+    path: Vec<Tenant>,
     is_public: bool,
 }
 
@@ -78,12 +78,12 @@ impl Client {
 
     /// One of the connections of an address, whose credential is not known yet.
     pub(crate) fn connection(from: SocketAddr) -> Self {
-        Self { path: vec![address(Some(from)), Party::Port(from.port())], is_public: true }
+        Self { path: vec![address(Some(from)), Tenant::Port(from.port())], is_public: true }
     }
 
     /// For work that serves all clients of a project.
     pub(crate) fn project(name: &Name) -> Self {
-        Self { path: vec![Party::Project(name.clone()), address(None)], is_public: false }
+        Self { path: vec![Tenant::Project(name.clone()), address(None)], is_public: false }
     }
 }
 
@@ -91,8 +91,8 @@ fn peer(from: Option<SocketAddr>) -> Peer {
     from.map_or(Peer::Unknown, |from| from.ip().into())
 }
 
-fn address(from: Option<SocketAddr>) -> Party {
-    Party::Address(peer(from))
+fn address(from: Option<SocketAddr>) -> Tenant {
+    Tenant::Address(peer(from))
 }
 
 impl Room {

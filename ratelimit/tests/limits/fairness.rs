@@ -107,13 +107,13 @@ fn fair_rates(clients: &[Client], members: &[usize], level: usize, mut rate: f64
     if level == 4 {
         return members.iter().for_each(|member| due[*member] = rate);
     }
-    let demand = |party: &[usize]| party.iter().map(|member| clients[*member].per_s).sum::<f64>();
-    let mut parties =
+    let demand = |tenant: &[usize]| tenant.iter().map(|member| clients[*member].per_s).sum::<f64>();
+    let mut tenants =
         Vec::from_iter(members.chunk_by(|a, b| clients[*a].path[level] == clients[*b].path[level]));
-    parties.sort_by(|a, b| demand(a).total_cmp(&demand(b)));
-    for (index, party) in parties.iter().enumerate() {
-        let share = demand(party).min(rate / (parties.len() - index) as f64);
-        fair_rates(clients, party, level + 1, share, due);
+    tenants.sort_by(|a, b| demand(a).total_cmp(&demand(b)));
+    for (index, tenant) in tenants.iter().enumerate() {
+        let share = demand(tenant).min(rate / (tenants.len() - index) as f64);
+        fair_rates(clients, tenant, level + 1, share, due);
         rate -= share;
     }
 }
@@ -276,5 +276,5 @@ async fn flood_of_addresses_stays_bounded_and_hides_no_loop() {
         _ = read(&chain, &client([0, 0, 0, address], 0.0));
         assert!(address % 1_000 != 0 || read(&chain, &heavy).is_err());
     }
-    assert!(chain.parties() <= 114_010, "{}", chain.parties());
+    assert!(chain.tenants() <= 114_010, "{}", chain.tenants());
 }

@@ -71,7 +71,7 @@ fn slots_settle_at_max_min_fairness() {
         });
         assert!(has_settled, "seed {seed}: clients displace each other without end");
 
-        let held = |party: &[u16]| node.slots.held(party);
+        let held = |tenant: &[u16]| node.slots.held(tenant);
         let wanted: usize = clients.iter().map(|(_, wanted)| wanted).sum();
         assert_eq!(held(&[]), wanted.min(node.capacity), "seed {seed}");
         for (short, _) in clients.iter().filter(|(path, wanted)| held(path) < *wanted) {

@@ -29,7 +29,7 @@ pub(crate) struct ReleaseId {
     pub(crate) time_ms: u64,
 }
 
-/// The parties that share the budget.
+/// The tenants that share the budget.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Payer<'a> {
     Project(&'a Name),

@@ -20,7 +20,7 @@ use self::turns::Forwarder;
 use super::Received;
 use super::metrics::{Metrics, Recipient};
 pub use super::spool::NoRoom;
-use super::spool::{Chunk, Party, Spool};
+use super::spool::{Chunk, Spool, Tenant};
 use crate::observability::telemetry::with_causes;
 use crate::outbound;
 
@@ -35,13 +35,13 @@ pub(super) trait Destination: Send + Sync + 'static {
     const RECIPIENT: Recipient;
     /// The extension of its files in the spool.
     const EXTENSION: &'static str;
-    /// A request joins a party's chunks up to this size, and goes out alone. Without it, each chunk is a request.
+    /// A request joins a tenant's chunks up to this size, and goes out alone. Without it, each chunk is a request.
     const JOINED_BYTES: Option<usize> = None;
-    /// The time for which a party without a backlog collects further chunks.
+    /// The time for which a tenant without a backlog collects further chunks.
     const GATHERING: Duration = Duration::ZERO;
 
     /// Says in whose queue a batch waits.
-    fn party(&self) -> fn(&Received<'_>) -> Party {
+    fn tenant(&self) -> fn(&Received<'_>) -> Tenant {
         by_project
     }
 
@@ -75,7 +75,7 @@ pub(super) enum Delivery {
 #[derive(Clone)]
 pub struct Outbox {
     spool: Arc<Mutex<Spool>>,
-    party: fn(&Received<'_>) -> Party,
+    tenant: fn(&Received<'_>) -> Tenant,
     chunks: fn(&Received<'_>) -> Vec<Chunk>,
     filled: Arc<Notify>,
     _ending: Arc<DropGuard>,
@@ -96,8 +96,8 @@ pub enum ForwardError {
 /// Ends with a forwarder's thread.
 pub type Forwarding = futures::future::BoxFuture<'static, Result<(), ForwardError>>;
 
-pub(super) fn by_project(received: &Received<'_>) -> Party {
-    Party::of(received.at.project.as_str(), received.sender)
+pub(super) fn by_project(received: &Received<'_>) -> Tenant {
+    Tenant::of(received.at.project.as_str(), received.sender)
 }
 
 /// Starts a forwarder's thread.
@@ -126,7 +126,7 @@ impl Outbox {
     fn new<D: Destination>(destination: &D, spool: Spool, ending: CancellationToken) -> Self {
         Self {
             spool: Arc::new(Mutex::new(spool)),
-            party: destination.party(),
+            tenant: destination.tenant(),
             chunks: D::chunks,
             filled: Arc::default(),
             _ending: Arc::new(ending.drop_guard()),
@@ -140,9 +140,9 @@ impl Outbox {
 
     /// Blocks on the disk.
     pub(crate) fn store(&self, received: &Received<'_>) -> Result<(), NoRoom> {
-        let party = (self.party)(received);
+        let tenant = (self.tenant)(received);
         for chunk in (self.chunks)(received).into_iter().filter(|chunk| chunk.events > 0) {
-            self.spool.lock().put(party, chunk)?;
+            self.spool.lock().put(tenant, chunk)?;
             self.filled.notify_one();
         }
         Ok(())

@@ -1,4 +1,4 @@
-//! The operator's sink, which gets each party's events in order by HTTP POST, as gzipped JSON lines or OTLP logs.
+//! The operator's sink, which gets each tenant's events in order by HTTP POST, as gzipped JSON lines or OTLP logs.
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;

@@ -1,7 +1,7 @@
-//! A bounded queue on disk for each party, of acknowledged events that their destination has not accepted yet.
+//! A bounded queue on disk for each tenant, of acknowledged events that their destination has not accepted yet.
 //!
 //! Each chunk is a file with a rising number, which keeps the order across restarts. A full spool drops the oldest
-//! chunk of the party that holds the most. Files are not synced, because that would delay the Raft log, so a power cut
+//! chunk of the tenant that holds the most. Files are not synced, because that would delay the Raft log, so a power cut
 //! may lose the last seconds.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -26,9 +26,9 @@ const MAX_MEMORY_BYTES: u64 = 16 << 20;
 
 const PARTIAL_EXTENSION: &str = "part";
 
-/// A project's servers, or its visitors. The chunks of 0.3.0 belong to party 0.
+/// A project's servers, or its visitors. The chunks of 0.3.0 belong to tenant 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub(super) struct Party(u64);
+pub(super) struct Tenant(u64);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Chunk {
@@ -53,7 +53,7 @@ struct Queue {
 
 #[derive(Debug)]
 struct Entry {
-    party: Party,
+    tenant: Tenant,
     events: u64,
     /// The events that the destination has neither accepted nor refused. After a restart they are all again.
     unsettled: u64,
@@ -77,9 +77,9 @@ pub(super) struct Spool {
     next_number: u64,
     bytes: u64,
     /// None of them is empty.
-    queues: BTreeMap<Party, Queue>,
-    /// The parties whose queues have begun since the forwarder last asked.
-    arrivals: BTreeSet<Party>,
+    queues: BTreeMap<Tenant, Queue>,
+    /// The tenants whose queues have begun since the forwarder last asked.
+    arrivals: BTreeSet<Tenant>,
     /// The free space that a member's publishes need.
     claimed_bytes: u64,
     memory_bytes: u64,
@@ -90,7 +90,7 @@ pub(super) struct Spool {
 #[error("the disk has no space for events: {0}")]
 pub struct NoRoom(io::Error);
 
-impl Party {
+impl Tenant {
     pub(super) fn of(owner: &str, sender: Sender) -> Self {
         let hash = Sha256::new().chain_update([sender as u8]).chain_update(owner).finalize();
         Self(u64::from_be_bytes(*hash.first_chunk().expect("SHA-256 has 32 bytes")))
@@ -154,27 +154,27 @@ impl Spool {
         Ok(spool)
     }
 
-    /// Reads `NUMBER-EVENTS-PARTY.EXTENSION`.
+    /// Reads `NUMBER-EVENTS-TENANT.EXTENSION`.
     fn entry_of(&self, path: PathBuf, file_bytes: u64) -> Option<(u64, Entry)> {
         let name = path.file_name()?.to_str()?.strip_suffix(self.extension)?.strip_suffix('.')?;
         let mut parts = name.split('-');
         let number = parts.next()?.parse().ok()?;
         let events = parts.next()?.parse().ok()?;
-        let party = Party(parts.next().map_or(Some(0), |party| u64::from_str_radix(party, 16).ok())?);
+        let tenant = Tenant(parts.next().map_or(Some(0), |tenant| u64::from_str_radix(tenant, 16).ok())?);
         let bytes = file_bytes.next_multiple_of(BLOCK_BYTES);
-        Some((number, Entry { party, events, unsettled: events, bytes, place: Place::File(path) }))
+        Some((number, Entry { tenant, events, unsettled: events, bytes, place: Place::File(path) }))
     }
 
     /// Blocks on the disk. It counts the events that it drops for lack of room.
-    pub(super) fn put(&mut self, party: Party, chunk: Chunk) -> Result<(), NoRoom> {
+    pub(super) fn put(&mut self, tenant: Tenant, chunk: Chunk) -> Result<(), NoRoom> {
         let number = self.next_number;
         let bytes = (chunk.content.len() as u64).next_multiple_of(BLOCK_BYTES);
-        let place = match self.write(number, party, &chunk) {
+        let place = match self.write(number, tenant, &chunk) {
             Ok(path) => Place::File(path),
-            Err(_) if self.free_memory(party, bytes) => Place::Memory(chunk.content),
+            Err(_) if self.free_memory(tenant, bytes) => Place::Memory(chunk.content),
             Err(error) => return Err(NoRoom(error)),
         };
-        self.insert(number, Entry { party, events: chunk.events, unsettled: chunk.events, bytes, place });
+        self.insert(number, Entry { tenant, events: chunk.events, unsettled: chunk.events, bytes, place });
         while self.bytes > self.capacity_bytes
             && let Some(number) = self.oldest_of_heaviest(|queue| queue.bytes, |_| true)
         {
@@ -183,9 +183,9 @@ impl Spool {
         Ok(())
     }
 
-    /// Returns whether these bytes fit. It takes memory only from a party that holds more than this one then would.
-    fn free_memory(&mut self, party: Party, bytes: u64) -> bool {
-        let own_bytes = self.queues.get(&party).map_or(0, |queue| queue.memory_bytes) + bytes;
+    /// Returns whether these bytes fit. It takes memory only from a tenant that holds more than this one then would.
+    fn free_memory(&mut self, tenant: Tenant, bytes: u64) -> bool {
+        let own_bytes = self.queues.get(&tenant).map_or(0, |queue| queue.memory_bytes) + bytes;
         while self.memory_bytes + bytes > MAX_MEMORY_BYTES {
             let excess = |queue: &Queue| queue.memory_bytes.saturating_sub(own_bytes);
             let Some(number) = self.oldest_of_heaviest(excess, |place| matches!(place, Place::Memory(_)))
@@ -210,8 +210,8 @@ impl Spool {
         while self.bytes - self.memory_bytes > kept_bytes
             && let Some(number) = self.oldest_of_heaviest(file_bytes, |place| matches!(place, Place::File(_)))
         {
-            let Entry { party, bytes, .. } = self.waiting[&number];
-            if !self.free_memory(party, bytes) {
+            let Entry { tenant, bytes, .. } = self.waiting[&number];
+            if !self.free_memory(tenant, bytes) {
                 self.drop_chunk(number, DropReason::Disk);
             } else if let Some(chunk) = self.read(number)
                 && let Some(entry) = self.remove(number)
@@ -228,13 +228,13 @@ impl Spool {
     }
 
     /// Leaves a member's claim free, and twice the disk's reserve in any case.
-    fn write(&self, number: u64, party: Party, chunk: &Chunk) -> io::Result<PathBuf> {
+    fn write(&self, number: u64, tenant: Tenant, chunk: &Chunk) -> io::Result<PathBuf> {
         create(&self.directory)?;
         let space = Space::of(&self.directory)?;
         if space.free_bytes < self.claimed_bytes.max(2 * space.reserve_bytes()) + chunk.content.len() as u64 {
             return Err(io::Error::other("the rest is its reserve"));
         }
-        let name = format!("{number:020}-{}-{:016x}.{}", chunk.events, party.0, self.extension);
+        let name = format!("{number:020}-{}-{:016x}.{}", chunk.events, tenant.0, self.extension);
         let path = self.directory.join(name);
         let part = self.directory.join(format!("{number}.{PARTIAL_EXTENSION}"));
         fs::write(&part, &chunk.content).and_then(|()| fs::rename(&part, &path)).inspect_err(|_| {
@@ -247,9 +247,9 @@ impl Spool {
         self.next_number = self.next_number.max(number + 1);
         self.bytes += entry.bytes;
         self.memory_bytes += entry.memory_bytes();
-        let queue = self.queues.entry(entry.party).or_default();
+        let queue = self.queues.entry(entry.tenant).or_default();
         if queue.numbers.is_empty() {
-            self.arrivals.insert(entry.party);
+            self.arrivals.insert(entry.tenant);
         }
         queue.numbers.insert(number);
         queue.bytes += entry.bytes;
@@ -258,17 +258,17 @@ impl Spool {
         self.waiting.insert(number, entry);
     }
 
-    pub(super) fn take_arrivals(&mut self) -> BTreeSet<Party> {
+    pub(super) fn take_arrivals(&mut self) -> BTreeSet<Tenant> {
         std::mem::take(&mut self.arrivals)
     }
 
-    pub(super) fn parties(&self) -> usize {
+    pub(super) fn tenants(&self) -> usize {
         self.queues.len()
     }
 
-    /// The party's oldest chunk from this number on.
-    pub(super) fn oldest_from(&self, party: Party, first: u64) -> Option<Span> {
-        let number = *self.queues.get(&party)?.numbers.range(first..).next()?;
+    /// The tenant's oldest chunk from this number on.
+    pub(super) fn oldest_from(&self, tenant: Tenant, first: u64) -> Option<Span> {
+        let number = *self.queues.get(&tenant)?.numbers.range(first..).next()?;
         Some(Span { number, events: 0..self.waiting[&number].events })
     }
 
@@ -309,12 +309,12 @@ impl Spool {
         let entry = self.waiting.remove(&number)?;
         self.bytes -= entry.bytes;
         self.memory_bytes -= entry.memory_bytes();
-        let queue = self.queues.get_mut(&entry.party).expect("each chunk is in a queue");
+        let queue = self.queues.get_mut(&entry.tenant).expect("each chunk is in a queue");
         queue.numbers.remove(&number);
         queue.bytes -= entry.bytes;
         queue.memory_bytes -= entry.memory_bytes();
         if queue.numbers.is_empty() {
-            self.queues.remove(&entry.party);
+            self.queues.remove(&entry.tenant);
         }
         self.metrics.spooled_bytes.dec_by(entry.bytes.cast_signed());
         // An operator may have removed the file.
@@ -352,8 +352,8 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         fs::write(temp.path().join("00000000000000000007-1.ndjson.gz"), "of 0.3.0").unwrap();
         let mut spool = open(temp.path(), 10);
-        spool.put(Party(u64::MAX), chunk(2)).unwrap();
-        spool.put(Party(1), chunk(3)).unwrap();
+        spool.put(Tenant(u64::MAX), chunk(2)).unwrap();
+        spool.put(Tenant(1), chunk(3)).unwrap();
         fs::write(temp.path().join("10.part"), "half").unwrap();
         fs::write(temp.path().join("notes.txt"), "not ours").unwrap();
         let mut spool = open(temp.path(), 10);
@@ -364,12 +364,12 @@ mod tests {
     }
 
     #[test]
-    fn full_spool_drops_oldest_chunk_of_heaviest_party() {
+    fn full_spool_drops_oldest_chunk_of_heaviest_tenant() {
         let temp = tempfile::tempdir().unwrap();
         let mut spool = open(temp.path(), 4);
-        spool.put(Party::of("shop", Sender::Server), chunk(1)).unwrap();
+        spool.put(Tenant::of("shop", Sender::Server), chunk(1)).unwrap();
         for events in 2..10 {
-            spool.put(Party::of("shop", Sender::Visitor), chunk(events)).unwrap();
+            spool.put(Tenant::of("shop", Sender::Visitor), chunk(events)).unwrap();
         }
         assert_eq!(drain(&mut spool), [1, 7, 8, 9]);
     }
@@ -382,9 +382,9 @@ mod tests {
         fs::remove_dir(&directory).unwrap();
         fs::write(&directory, "a file is in the way").unwrap();
         let half = Chunk { events: 5, content: vec![0; MAX_MEMORY_BYTES as usize / 2].into() };
-        let results = [(); 3].map(|()| spool.put(Party(1), half.clone()).is_ok());
+        let results = [(); 3].map(|()| spool.put(Tenant(1), half.clone()).is_ok());
         assert_eq!(results, [true, true, false]);
-        spool.put(Party(2), chunk(1)).unwrap();
+        spool.put(Tenant(2), chunk(1)).unwrap();
         assert_eq!(drain(&mut spool), [5, 1]);
     }
 
@@ -393,13 +393,13 @@ mod tests {
         let temp = tempfile::tempdir().unwrap();
         let files = || fs::read_dir(temp.path()).unwrap().count();
         let mut spool = open(temp.path(), 1 << 20);
-        spool.put(Party(1), chunk(1)).unwrap();
+        spool.put(Tenant(1), chunk(1)).unwrap();
         let large = Chunk { events: 2, content: vec![0; MAX_MEMORY_BYTES as usize].into() };
-        spool.put(Party(2), large).unwrap();
+        spool.put(Tenant(2), large).unwrap();
 
         let bytes = u64::MAX / 2;
         spool.yield_to(DiskClaim { bytes, is_met: true });
-        spool.put(Party(1), chunk(3)).unwrap();
+        spool.put(Tenant(1), chunk(3)).unwrap();
         assert_eq!(files(), 2, "a snapshot that is being written stops new files, and removes none");
         spool.yield_to(DiskClaim { bytes, is_met: false });
         assert_eq!((files(), drain(&mut spool)), (0, vec![1, 3]));

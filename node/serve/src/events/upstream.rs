@@ -15,7 +15,7 @@ use quick_cache::sync::Cache;
 
 use super::forward::{self, Delivery, Destination, ForwardError, Forwarding, Outbox};
 use super::metrics::{Metrics, Recipient};
-use super::spool::{Chunk, Party};
+use super::spool::{Chunk, Tenant};
 use super::{Received, Sender, gzip, part_of_batch};
 use crate::render::coding::Coding;
 
@@ -127,8 +127,8 @@ pub(crate) fn is_permanent(error: &Error) -> bool {
     matches!(error, Error::Invalid { .. })
 }
 
-fn by_environment(received: &Received<'_>) -> Party {
-    Party::of(&received.at.to_string(), received.sender)
+fn by_environment(received: &Received<'_>) -> Tenant {
+    Tenant::of(&received.at.to_string(), received.sender)
 }
 
 impl Destination for Upstream {
@@ -136,7 +136,7 @@ impl Destination for Upstream {
     const EXTENSION: &'static str = "pb";
 
     /// What an agent took under the key of another environment must not hold up its present events.
-    fn party(&self) -> fn(&Received<'_>) -> Party {
+    fn tenant(&self) -> fn(&Received<'_>) -> Tenant {
         if self.is_of_agent() { by_environment } else { forward::by_project }
     }
 

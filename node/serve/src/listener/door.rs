@@ -6,8 +6,8 @@
 //! | what is full | what happens |
 //! |---|---|
 //! | the pending pool | The oldest connection of its heaviest address is evicted. |
-//! | the slots | The newcomer displaces an idle visitor, or else a heavier party. A visitor does so only for a stream. |
-//! | the slots, and no party is heavier | The newcomer stays pending. It is answered, but gets no stream. |
+//! | the slots | The newcomer displaces an idle visitor, or else a heavier tenant. A visitor does so only for a stream. |
+//! | the slots, and no tenant is heavier | The newcomer stays pending. It is answered, but gets no stream. |
 //!
 //! A displaced connection returns to the pending pool, where it finishes its responses.
 
@@ -20,7 +20,7 @@ use meridian_ratelimit::Peer;
 use meridian_ratelimit::slots::{Slot, Slots};
 use tokio_util::sync::CancellationToken;
 
-use crate::claimant::{Claimant, Party};
+use crate::claimant::{Claimant, Tenant};
 use crate::trial::{self, Bug};
 
 /// The pending pool keeps one connection in this many.
@@ -38,9 +38,9 @@ pub(super) struct Door {
     limit: usize,
     connections: HashMap<Id, Connection>,
     pending: Slots<Peer, Id>,
-    slots: Slots<Party, Id>,
+    slots: Slots<Tenant, Id>,
     /// The same connections as `slots`, by address and credential.
-    slots_by_address: Slots<Party, Id>,
+    slots_by_address: Slots<Tenant, Id>,
     /// The visitors that have a slot and have opened no stream. They lose nothing but a handshake.
     idle_visitors: BTreeSet<Id>,
     last_id: Id,
@@ -123,7 +123,7 @@ impl Door {
     }
 
     pub(super) fn open_from(&self, peer: Peer) -> usize {
-        self.pending.held(&[peer]) + self.slots_by_address.held(&[Party::Address(peer)])
+        self.pending.held(&[peer]) + self.slots_by_address.held(&[Tenant::Address(peer)])
     }
 
     /// Takes a new connection into the pending pool. That fails only under a limit of 1, which leaves no pending pool.
@@ -159,7 +159,7 @@ impl Door {
             self.vacate(id);
         }
         let path = claimant.path(source.peer);
-        let path_by_address = [Party::Address(source.peer), Party::Credential(claimant.id())];
+        let path_by_address = [Tenant::Address(source.peer), Tenant::Credential(claimant.id())];
         let is_public = claimant.is_public();
         if let Some(shortage) = self.shortage_of_slots(source) {
             let rival = match shortage {
@@ -217,7 +217,7 @@ impl Door {
     }
 
     fn shortage_of_slots(&self, source: Source) -> Option<Shortage> {
-        if self.slots_by_address.held(&[Party::Address(source.peer)]) >= slots_of(source.limit) {
+        if self.slots_by_address.held(&[Tenant::Address(source.peer)]) >= slots_of(source.limit) {
             Some(Shortage::Address)
         } else {
             (self.slots.held(&[]) >= slots_of(self.limit)).then_some(Shortage::Node)
@@ -256,7 +256,7 @@ impl Door {
     }
 }
 
-fn rival(slots: &Slots<Party, Id>, path: &[Party], is_public: bool, full: usize) -> Option<Id> {
+fn rival(slots: &Slots<Tenant, Id>, path: &[Tenant], is_public: bool, full: usize) -> Option<Id> {
     slots.get(slots.rival(path, is_public, full)?).copied()
 }
 

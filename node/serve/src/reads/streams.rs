@@ -1,6 +1,6 @@
 //! Limits and metrics of open config streams, for gRPC and HTTP together.
 //!
-//! At `limits.streams` or `limits.streams_per_key`, a new stream displaces one of a heavier party, or is refused.
+//! At `limits.streams` or `limits.streams_per_key`, a new stream displaces one of a heavier tenant, or is refused.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -18,14 +18,14 @@ use prometheus_client::registry::{Registry, Unit};
 use tokio_util::sync::CancellationToken;
 
 use crate::admission::Admission;
-use crate::claimant::{Claimant, Party};
+use crate::claimant::{Claimant, Tenant};
 use crate::config::IpFilter;
 use crate::listener;
 use crate::observability::metrics::CounterBy;
 use crate::observability::metrics::show;
 
 /// Each slot has the token that ends its stream.
-type StreamSlots = Slots<Party, CancellationToken>;
+type StreamSlots = Slots<Tenant, CancellationToken>;
 
 /// Counts open streams. Checks and counts under one lock, so that a burst cannot exceed a limit.
 #[derive(Debug)]
@@ -73,7 +73,7 @@ impl Streams {
 
     /// The streams of the credential that has the most.
     pub(crate) fn most_of_a_credential(&self) -> usize {
-        self.slots.lock().most_held(|party| matches!(party, Party::Credential(_)))
+        self.slots.lock().most_held(|tenant| matches!(tenant, Tenant::Credential(_)))
     }
 
     /// The streams of a credential, from all addresses.
@@ -95,7 +95,7 @@ impl Streams {
             self.refuse(bound, limit).of(demand)
         };
         let end = end.ok_or_else(|| refuse(&slots, StreamBound::Node, Limit::Connections))?;
-        if let Some(full) = self.full_party(&slots, &path) {
+        if let Some(full) = self.full_tenant(&slots, &path) {
             let rival = slots.rival(&path, claimant.is_public(), full.len());
             let rival = rival.and_then(|rival| slots.remove(rival)).ok_or_else(|| match full {
                 [] => refuse(&slots, StreamBound::Node, Limit::Streams),
@@ -110,20 +110,20 @@ impl Streams {
         Ok(permit)
     }
 
-    /// A free slot for a client of an agent, which this node only counts. All those of a key are one party, so that the
+    /// A free slot for a client of an agent, which this node only counts. All those of a key are one tenant, so that the
     /// agents' own streams are not displaced for them.
     pub(crate) fn count(self: &Arc<Self>, claimant: Claimant<'_>) -> Option<StreamPermit> {
         let (path, end) = (claimant.path(Peer::Unknown), CancellationToken::new());
         let mut slots = self.slots.lock();
-        let has_room = self.full_party(&slots, &path).is_none();
+        let has_room = self.full_tenant(&slots, &path).is_none();
         has_room.then(|| self.permit(slots.insert(&path, claimant.is_public(), end.clone()), end))
     }
 
     /// The path of the credential or of the node, if that is at its limit.
-    fn full_party<'p>(&self, slots: &StreamSlots, path: &'p [Party]) -> Option<&'p [Party]> {
+    fn full_tenant<'p>(&self, slots: &StreamSlots, path: &'p [Tenant]) -> Option<&'p [Tenant]> {
         let most = self.admission.config();
         let limits = [(credential(path), most.streams_per_key), (&[], most.streams)];
-        limits.into_iter().find(|(party, limit)| slots.held(party) >= *limit).map(|(party, _)| party)
+        limits.into_iter().find(|(tenant, limit)| slots.held(tenant) >= *limit).map(|(tenant, _)| tenant)
     }
 
     fn permit(self: &Arc<Self>, slot: Slot, end: CancellationToken) -> StreamPermit {
@@ -138,7 +138,7 @@ impl Streams {
 }
 
 /// A client's path without its address.
-fn credential(path: &[Party]) -> &[Party] {
+fn credential(path: &[Tenant]) -> &[Tenant] {
     &path[..path.len() - 1]
 }
 

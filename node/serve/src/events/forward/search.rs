@@ -8,17 +8,17 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::events::spool::{Party, Span};
+use crate::events::spool::{Span, Tenant};
 
 /// Finds any ten bad events among 10,000.
 pub(super) const MAX_SPLITS: u32 = 128;
 
-/// The splits that a party gets in [`FRUITLESS_TIME`] while the destination accepts nothing of it. Beyond them, a search
+/// The splits that a tenant gets in [`FRUITLESS_TIME`] while the destination accepts nothing of it. Beyond them, a search
 /// tries only its first two halves.
 pub(super) const MAX_FRUITLESS_SPLITS: u32 = 32;
 const FRUITLESS_TIME: Duration = Duration::from_secs(60);
 
-/// It holds no content, so it can wait for its party's turns and outlast an outage.
+/// It holds no content, so it can wait for its tenant's turns and outlast an outage.
 #[derive(Default)]
 pub(super) struct Search {
     /// Each is a request that has yet to go out.
@@ -27,9 +27,9 @@ pub(super) struct Search {
     splits: u32,
 }
 
-/// The splits of each party since the destination last accepted events of it.
+/// The splits of each tenant since the destination last accepted events of it.
 #[derive(Default)]
-pub(super) struct Fruitless(HashMap<Party, Tally>);
+pub(super) struct Fruitless(HashMap<Tenant, Tally>);
 
 struct Tally {
     since: Instant,
@@ -38,12 +38,12 @@ struct Tally {
 
 impl Search {
     /// Returns whether the halves of a refused request will go out. Otherwise its events are lost.
-    pub(super) fn split(&mut self, refused: &[Span], party: Party, fruitless: &mut Fruitless) -> bool {
+    pub(super) fn split(&mut self, refused: &[Span], tenant: Tenant, fruitless: &mut Fruitless) -> bool {
         if self.splits >= MAX_SPLITS {
             return false;
         }
         let Some(halves) = halves(refused) else { return false };
-        let is_allowed = self.has_accepted || self.splits == 0 || fruitless.allow(party);
+        let is_allowed = self.has_accepted || self.splits == 0 || fruitless.allow(tenant);
         if is_allowed {
             self.splits += 1;
             self.parts.extend(halves);
@@ -53,14 +53,14 @@ impl Search {
 }
 
 impl Fruitless {
-    pub(super) fn forget(&mut self, party: Party) {
-        self.0.remove(&party);
+    pub(super) fn forget(&mut self, tenant: Tenant) {
+        self.0.remove(&tenant);
     }
 
-    fn allow(&mut self, party: Party) -> bool {
+    fn allow(&mut self, tenant: Tenant) -> bool {
         let now = Instant::now();
         self.0.retain(|_, tally| now - tally.since < FRUITLESS_TIME);
-        let tally = self.0.entry(party).or_insert(Tally { since: now, splits: 0 });
+        let tally = self.0.entry(tenant).or_insert(Tally { since: now, splits: 0 });
         tally.splits += 1;
         tally.splits <= MAX_FRUITLESS_SPLITS
     }

@@ -1,4 +1,4 @@
-//! The law: whatever one party sends, the events of the others arrive within 5 s, once, and with their user.
+//! The law: whatever one tenant sends, the events of the others arrive within 5 s, once, and with their user.
 //!
 //! The real reader, spool and forwarder run on a paused clock. Only the far end of each destination is imitated.
 
@@ -60,7 +60,7 @@ struct FarEnd {
     /// It fails each request whose number this divides, as a rate limit would.
     fails_each: Option<u32>,
     requests: u32,
-    has_mixed_parties: bool,
+    has_mixed_tenants: bool,
     has_lost_user: bool,
 }
 
@@ -119,9 +119,9 @@ impl FarEnd {
         let names = request.split('#').skip(1).step_by(2);
         let names = Vec::from_iter(names.map(|name| name.parse::<usize>().unwrap()));
         let events = || names.iter().map(|name| &self.events[*name]);
-        let parties = BTreeSet::from_iter(events().map(|it| (&it.project, it.sender as u8))).len();
+        let tenants = BTreeSet::from_iter(events().map(|it| (&it.project, it.sender as u8))).len();
         let kind = events().map(|event| event.kind).max().unwrap();
-        self.has_mixed_parties |= parties > 1;
+        self.has_mixed_tenants |= tenants > 1;
         self.has_lost_user |= !request.contains(SHARED_USER);
         if kind == Kind::Good {
             for name in names {
@@ -154,7 +154,7 @@ impl World {
         let mut outbox = Outbox::new(&destination, spool, ending.clone());
         let forwarder = Forwarder::new(destination, &outbox, metrics.clone());
         match bug {
-            Some(Bug::OneQueue) => outbox.party = |_| Party::default(),
+            Some(Bug::OneQueue) => outbox.tenant = |_| Tenant::default(),
             Some(Bug::OneTurn) => _ = forwarder.turns.forget_permits(MAX_TURNS - 1),
             Some(Bug::NoSplit) | None => {}
         }
@@ -233,7 +233,7 @@ async fn walk<D: Destination>(rng: &mut Rng, bug: Option<Bug>) -> Result<(), Str
                 ));
             }
             40..65 => assert!(world.send(&shop, Sender::Server, &good, 0)),
-            // More parties than turns.
+            // More tenants than turns.
             65..68 => {
                 (0..20).for_each(|n| assert!(world.send(&format!("bank-{n}"), Sender::Server, &good, 0)))
             }
@@ -255,7 +255,7 @@ async fn walk<D: Destination>(rng: &mut Rng, bug: Option<Bug>) -> Result<(), Str
             return Err(format!("an event of {project} arrives at the {} after {delays:?}", D::RECIPIENT));
         }
     }
-    assert!(bug.is_some() || !far_end.has_mixed_parties, "a request has the events of two parties");
+    assert!(bug.is_some() || !far_end.has_mixed_tenants, "a request has the events of two parties");
     assert!(!far_end.has_lost_user);
     Ok(())
 }
@@ -274,7 +274,7 @@ async fn generated(seeds: Range<u64>, bug: Option<Bug>) -> Result<(), String> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn events_of_other_parties_arrive_whatever_one_sends() {
+async fn events_of_other_tenants_arrive_whatever_one_sends() {
     let number = |name, default: u64| std::env::var(name).map_or(default, |text| text.parse().unwrap());
     let first = number("CI_SEED", 0);
     generated(first..first + number("MERIDIAN_EVENT_SEEDS", 8), None).await.unwrap();

@@ -1,7 +1,7 @@
-//! Lets the parties of a spool take turns at its destination.
+//! Lets the tenants of a spool take turns at its destination.
 //!
-//! A request holds the events of one party, and each party has its own delays. So a backlog, a refusal or a request
-//! that hangs costs the other parties one turn at most.
+//! A request holds the events of one tenant, and each tenant has its own delays. So a backlog, a refusal or a request
+//! that hangs costs the other tenants one turn at most.
 
 use std::collections::HashSet;
 use std::sync::Arc;
@@ -18,17 +18,17 @@ use tokio::time::{Instant, sleep, sleep_until};
 use super::search::{Fruitless, Search};
 use super::{Delivery, Destination, Outbox};
 use crate::events::metrics::{DropReason, Metrics};
-use crate::events::spool::{Chunk, Party, Span, Spool};
+use crate::events::spool::{Chunk, Span, Spool, Tenant};
 
-/// The parties that send at one time. At 50 ms for each request, 320 parties get a turn each second.
+/// The tenants that send at one time. At 50 ms for each request, 320 tenants get a turn each second.
 pub(super) const MAX_TURNS: usize = 16;
 
-/// The parties share these at a destination that joins no chunks. At 100 ms for each request, they carry 640 batches a
+/// The tenants share these at a destination that joins no chunks. At 100 ms for each request, they carry 640 batches a
 /// second.
 const MAX_REQUESTS: usize = 64;
 const MAX_REQUESTS_BYTES: usize = 8 << 20;
 
-/// The first and the longest delay between a party's attempts. It doubles with each failure.
+/// The first and the longest delay between a tenant's attempts. It doubles with each failure.
 const FIRST_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 
@@ -43,7 +43,7 @@ pub(super) struct Forwarder<D> {
     spool: Arc<Mutex<Spool>>,
     filled: Arc<Notify>,
     pub(super) turns: Semaphore,
-    /// Parties whose last attempt has failed get half of the turns, because their requests may hang again.
+    /// Tenants whose last attempt has failed get half of the turns, because their requests may hang again.
     retries: Semaphore,
     fruitless: Mutex<Fruitless>,
     failure_warning: Warning,
@@ -62,16 +62,16 @@ struct Opened {
 }
 
 enum Turn {
-    /// The party's queue is empty.
+    /// The tenant's queue is empty.
     Idle,
     Answered,
     /// All its requests have failed.
     Failed,
 }
 
-/// How far the delivery of a party's queue has come.
+/// How far the delivery of a tenant's queue has come.
 struct Progress {
-    party: Party,
+    tenant: Tenant,
     search: Search,
     /// No further chunk goes out before.
     gathers_until: Instant,
@@ -93,28 +93,28 @@ impl<D: Destination> Forwarder<D> {
     }
 
     pub(super) async fn run(self) {
-        let mut parties = HashSet::new();
+        let mut tenants = HashSet::new();
         let mut deliveries = FuturesUnordered::new();
         loop {
             let arrivals = self.spool.lock().take_arrivals();
-            for party in arrivals {
-                if parties.insert(party) {
-                    deliveries.push(self.empty_queue(party));
+            for tenant in arrivals {
+                if tenants.insert(tenant) {
+                    deliveries.push(self.empty_queue(tenant));
                 }
             }
             tokio::select! {
                 () = self.filled.notified() => {}
-                Some(party) = deliveries.next() => {
-                    parties.remove(&party);
+                Some(tenant) = deliveries.next() => {
+                    tenants.remove(&tenant);
                 }
             }
         }
     }
 
-    /// It must not wait after it has seen the empty queue, because [`Self::run`] would ignore the party's next arrival.
-    async fn empty_queue(&self, party: Party) -> Party {
+    /// It must not wait after it has seen the empty queue, because [`Self::run`] would ignore the tenant's next arrival.
+    async fn empty_queue(&self, tenant: Tenant) -> Tenant {
         let gathers_until = Instant::now() + D::GATHERING;
-        let mut progress = Progress { party, search: Search::default(), gathers_until };
+        let mut progress = Progress { tenant, search: Search::default(), gathers_until };
         let mut retry_delay = Duration::ZERO;
         loop {
             if !progress.search.parts.is_empty() {
@@ -124,13 +124,13 @@ impl<D: Destination> Forwarder<D> {
             }
             let retry = if retry_delay.is_zero() { None } else { self.retries.acquire().await.ok() };
             match self.take_turn(&mut progress).await {
-                Turn::Idle => return party,
+                Turn::Idle => return tenant,
                 Turn::Answered => retry_delay = Duration::ZERO,
                 Turn::Failed => {
                     self.metrics.failed_attempts.inc();
                     retry_delay = (retry_delay * 2).clamp(FIRST_RETRY_DELAY, MAX_RETRY_DELAY);
                     let retry_at = Instant::now() + retry_delay;
-                    // The permit rests too, so that an outage costs a few attempts a second for any number of parties.
+                    // The permit rests too, so that an outage costs a few attempts a second for any number of tenants.
                     sleep(FIRST_RETRY_DELAY).await;
                     drop(retry);
                     sleep_until(retry_at).await;
@@ -154,14 +154,14 @@ impl<D: Destination> Forwarder<D> {
     }
 
     async fn send_oldest(&self, progress: &mut Progress) -> Turn {
-        let sharers = self.spool.lock().parties().clamp(1, MAX_TURNS);
+        let sharers = self.spool.lock().tenants().clamp(1, MAX_TURNS);
         let max_bytes = D::JOINED_BYTES.unwrap_or(MAX_REQUESTS_BYTES / sharers);
         let max_chunks = if D::JOINED_BYTES.is_some() { usize::MAX } else { MAX_REQUESTS / sharers };
         let mut oldest = Vec::new();
         let mut bytes = 0;
         let mut first = 0;
         while bytes < max_bytes && oldest.len() < max_chunks {
-            let Some(span) = self.spool.lock().oldest_from(progress.party, first) else {
+            let Some(span) = self.spool.lock().oldest_from(progress.tenant, first) else {
                 progress.gathers_until = Instant::now() + D::GATHERING;
                 break;
             };
@@ -198,16 +198,16 @@ impl<D: Destination> Forwarder<D> {
 
     /// One answer suffices, so that a chunk that always fails does not slow down the others.
     async fn send(&self, requests: Vec<Vec<Opened>>, progress: &mut Progress) -> Turn {
-        let Progress { party, search, .. } = progress;
+        let Progress { tenant, search, .. } = progress;
         let mut turn = Turn::Failed;
         for (spans, delivery) in join_all(requests.into_iter().map(|request| self.deliver(request))).await {
             match delivery {
                 Delivery::Accepted | Delivery::AcceptedInPart { .. } => {
                     search.has_accepted = true;
-                    self.fruitless.lock().forget(*party);
+                    self.fruitless.lock().forget(*tenant);
                 }
                 Delivery::Refused(why) => {
-                    if !search.split(&spans, *party, &mut self.fruitless.lock()) {
+                    if !search.split(&spans, *tenant, &mut self.fruitless.lock()) {
                         self.report_loss(self.settle(&spans), &why);
                     }
                 }

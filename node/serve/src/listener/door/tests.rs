@@ -97,7 +97,7 @@ fn server_takes_the_slot_of_an_idle_visitor_even_above_its_share() {
 }
 
 #[test]
-fn visitor_displaces_a_heavier_party_only_for_a_stream() {
+fn visitor_displaces_a_heavier_tenant_only_for_a_stream() {
     let mut door = Door::new(LIMIT);
     let leaked = door.fill(server(&BLOG, 2));
     let id = door.show(source(99, LIMIT), visitor(Standing::IdleVisitor));

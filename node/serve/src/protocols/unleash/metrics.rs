@@ -120,11 +120,11 @@ pub(super) async fn take(
     let headers = &call.head.headers;
     let coding = Coding::of(headers)?;
     let intake = &call.context.access.intake;
-    let party = match sender {
+    let event_sender = match sender {
         Sender::Browser => crate::events::Sender::Visitor,
         Sender::Server | Sender::UnleashEdge => call.context.access.sender_of(&reader),
     };
-    let mut room = intake.reserve(reader.claimant(), call.from, party);
+    let mut room = intake.reserve(reader.claimant(), call.from, event_sender);
     let at = reader.environment;
     let body = match room.read(body, MAX_REPORT_BYTES).await {
         Ok(body) => body,
@@ -135,7 +135,7 @@ pub(super) async fn take(
         Err(ReadError::Crowded(crowded)) => return Err(IntakeError::from(crowded).into()),
     };
     let sent = body.clone();
-    let turn = intake.turn(&at.project, party, &room).await?;
+    let turn = intake.turn(&at.project, event_sender, &room).await?;
     // The room moves along, because the work continues if the client disconnects.
     let converted =
         turn.run(move || (coding.open(body).and_then(|report| convert(sender, &report)), room)).await;
@@ -151,8 +151,14 @@ pub(super) async fn take(
         };
     room.grow(events.len()).map_err(IntakeError::from)?;
     let session_id = headers.get("unleash-connection-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
-    let upload =
-        Upload { body: events, coding: Coding::Identity, session_id, sender: party, is_counted: false, room };
+    let upload = Upload {
+        body: events,
+        coding: Coding::Identity,
+        session_id,
+        sender: event_sender,
+        is_counted: false,
+        room,
+    };
     intake.take(at.clone(), upload).await?;
     if is_cut_off {
         intake.events.count_oversized_report();

@@ -1,7 +1,7 @@
 //! The model test of writes: two operators and a mirror take random steps, and a reference model judges each answer and what
 //! each region serves.
 //!
-//! Every fourth seed runs the model test of stops instead, in each format in turn. Each seed ends with that of retreats.
+//! Every fourth seed runs the model test of stops instead, in each format in turn. Each seed ends with that of mitigations.
 //!
 //! To add a writer, give it a method in `operators.rs` that draws its writes. If it needs a new kind of write, add
 //! that to `words.rs`. The compiler then asks for its request in `calls.rs`, and for its rules in `model.rs`.
@@ -30,10 +30,10 @@ mod driver;
 mod flags;
 mod journal;
 mod mirror;
+mod mitigations;
 mod model;
 mod operators;
 mod pins;
-mod retreats;
 mod reviews;
 mod stops;
 mod unstopped;
@@ -72,7 +72,7 @@ fn play(plan: Plan, journal: Rc<RefCell<Journal>>) -> anyhow::Result<()> {
     let mut sim = run::network(&plan);
     let orders = Rc::new(RefCell::new(Vec::new()));
     let host = plan.host_of_applications(0);
-    let retreats = retreats::run(plan.clone(), journal.clone());
+    let mitigations = mitigations::run(plan.clone(), journal.clone());
     let driver = match plan.seed % 4 {
         3 => stops::run(plan.clone(), orders.clone(), journal).boxed_local(),
         _ => driver::run(plan.clone(), orders.clone(), journal).boxed_local(),
@@ -89,7 +89,7 @@ fn play(plan: Plan, journal: Rc<RefCell<Journal>>) -> anyhow::Result<()> {
     machine::make_host(host, Duration::ZERO);
     sim.client(nodes::address(host), async move {
         driver.await?;
-        Ok(retreats.await?)
+        Ok(mitigations.await?)
     });
 
     let mut faults = Faults::default();

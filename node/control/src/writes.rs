@@ -8,7 +8,7 @@
 //! | `attempt`, `log` | what the preparation of a write may see, and what proposes its result |
 //! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
 //! | `mirror` | the writes of mirrors, their syncs, and the rule that off wins |
-//! | `retreats` | whether a rollout is a retreat, and whether a stop skips the stages |
+//! | `mitigations` | whether a rollout is a mitigation, and whether a stop skips the stages |
 //! | `draft` | the documents that a change of objects gives |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
@@ -28,6 +28,7 @@ mod interventions;
 mod lists;
 mod log;
 mod mirror;
+mod mitigations;
 mod objects;
 mod pins;
 mod pipeline;
@@ -35,7 +36,6 @@ mod publish;
 mod queue;
 mod receipt;
 mod request;
-mod retreats;
 mod rollback;
 mod running;
 mod safe_values;

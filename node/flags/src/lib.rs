@@ -9,7 +9,7 @@
 //! | module | subject |
 //! |---|---|
 //! | [`pins`] | what a write does to pins, and what they do to the write |
-//! | [`retreat`] | whether a change only moves users toward safe values |
+//! | [`mitigation`] | whether a change only moves users toward safe values |
 //! | [`checks`] | the limits on what one publish changes |
 //! | [`description`] | one line about the change of an object |
 //! | [`edits`] | changes of objects, and the check of their result |
@@ -29,9 +29,9 @@ pub mod edits;
 pub mod findings;
 pub mod formats;
 pub mod json;
+pub mod mitigation;
 pub mod objects;
 pub mod pins;
-pub mod retreat;
 pub mod rule_model;
 pub mod rules;
 pub mod stops;

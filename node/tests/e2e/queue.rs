@@ -23,7 +23,7 @@ fn queue(team: &Team) -> Vec<Value> {
 }
 
 #[test]
-fn queue_makes_one_release_of_its_retreats_and_then_one_of_the_rest() {
+fn queue_makes_one_release_of_its_mitigations_and_then_one_of_the_rest() {
     let team = rolling_out("queue-one");
     let refused = team.bob.run("flag disable ENV cart").fails(4, &["version 2", "--queue", "--now"]);
     assert!(!refused.contains("--replace"), "{refused}");

@@ -175,7 +175,7 @@ impl Session {
     }
 
     /// Returns why the leader has ignored the abort, if it has.
-    pub(crate) async fn abort_unless_retreat(
+    pub(crate) async fn abort_unless_mitigation(
         &self,
         asked: ChangeRolloutRequest,
     ) -> Result<Option<String>, Status> {

@@ -63,7 +63,7 @@ async fn change(call: Call) -> Result<Response, Status> {
     let asked = ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
     let mut ignored = Ok(None);
     if is_webhook && asked.action() == Action::Abort {
-        ignored = session.abort_unless_retreat(asked.clone()).await;
+        ignored = session.abort_unless_mitigation(asked.clone()).await;
     }
     let changed = match ignored {
         Ok(Some(why)) => return gateway::respond(move || json!({ "ignored": why })).await,

@@ -22,10 +22,10 @@ use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
 use super::lists::{prepare_list, repeat_list};
 use super::log::Log;
+use super::mitigations::StopPace;
 use super::objects::prepare_objects;
 use super::objects::repeat::repeat_objects;
 use super::publish::{prepare_publish, repeat_publish};
-use super::retreats::StopPace;
 use super::rollback::{prepare_rollback, repeat_rollback};
 use super::validation::{Valid, validate};
 use super::{

@@ -230,17 +230,17 @@ impl Writes {
         let view = self.handle().catalog().view();
         let head = view.directory.find_environment(at)?.head;
         let mut fit = Vec::new();
-        let mut retreats = Vec::new();
+        let mut mitigations = Vec::new();
         let mut drops = Vec::new();
         for (number, change) in due_changes(&view.directory, at) {
             match self.judge(&view, &sender, at, change).await? {
                 Verdict::Fits => fit.push((number, change.clone())),
-                Verdict::GoesFirst => retreats.push((number, change.clone())),
+                Verdict::GoesFirst => mitigations.push((number, change.clone())),
                 Verdict::Dropped(why) => drops.push(DroppedChange { number, why }),
             }
         }
-        // Retreats get a rollout of their own, because a check or an alert may abort one that also has a launch.
-        let fit = if retreats.is_empty() { fit } else { retreats };
+        // Mitigations get a rollout of their own, because a check or an alert may abort one that also has a launch.
+        let fit = if mitigations.is_empty() { fit } else { mitigations };
         if !drops.is_empty() {
             let write = write_of(at, head, &[]);
             let job = Job::new(&self.0, &sender, &write);
@@ -304,7 +304,7 @@ impl Writes {
                 Ok(Verdict::Dropped(format!("the leader refuses it now: {error}")))
             }
             checked => {
-                let goes_first = job.on(view).begins_retreat(checked?).await?;
+                let goes_first = job.on(view).begins_mitigation(checked?).await?;
                 Ok(if goes_first { Verdict::GoesFirst } else { Verdict::Fits })
             }
         }

@@ -65,8 +65,8 @@ pub(crate) enum To {
     Version(Version),
     /// Aborts the rollout of this version, or the running one.
     Abort(Option<Version>),
-    /// The same for a check or an alert, which never undoes a retreat.
-    AbortUnlessRetreat(Option<Version>),
+    /// The same for a check or an alert, which never undoes a mitigation.
+    AbortUnlessMitigation(Option<Version>),
     /// A guard reverts the rollout of this version.
     Revert(Version, Signal),
 }
@@ -246,7 +246,8 @@ impl Write {
         if over.len() > MAX_OVER {
             return invalid(format!("over names {} objects: name {MAX_OVER} at most", over.len()));
         }
-        if *pace == Pace::Now || matches!(self.what, What::Rollback(To::Abort(_) | To::AbortUnlessRetreat(_)))
+        if *pace == Pace::Now
+            || matches!(self.what, What::Rollback(To::Abort(_) | To::AbortUnlessMitigation(_)))
         {
             self::reason(reason)?;
         }

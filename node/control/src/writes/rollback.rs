@@ -42,15 +42,16 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
                 .await
                 .map(name_ended_stops)
         }
-        To::Abort(version) | To::AbortUnlessRetreat(version) => {
+        To::Abort(version) | To::AbortUnlessMitigation(version) => {
             attempt.directory.find_environment(at)?;
             // The log refuses the abort of a rollout that has ended as too late.
             let last =
                 attempt.directory.last_rollout(at).filter(|last| last.is_running() || version.is_some());
             let last = last.ok_or_else(|| Conflict::NoRollout(at.clone()))?;
             let version = version.unwrap_or(last.version);
-            let spares_retreat = matches!(to, To::AbortUnlessRetreat(_)) && !planted("check-aborts-retreat");
-            if spares_retreat && last.covers(version) && attempt.is_retreat_running().await? {
+            let spares_mitigation =
+                matches!(to, To::AbortUnlessMitigation(_)) && !planted("check-aborts-retreat");
+            if spares_mitigation && last.covers(version) && attempt.is_mitigation_running().await? {
                 return Ok(ignore_abort(attempt, last));
             }
             let origin = options.source.unwrap_or(Origin::Abort);
@@ -94,7 +95,7 @@ pub(super) async fn repeat_rollback(
         {
             return Err(Refusal::RequestIdReused.into());
         }
-        if matches!(to, To::Abort(_) | To::AbortUnlessRetreat(_))
+        if matches!(to, To::Abort(_) | To::AbortUnlessMitigation(_))
             || release.provenance.origin == Some(Origin::Abort)
         {
             effect = Effect::Aborted;
@@ -103,13 +104,13 @@ pub(super) async fn repeat_rollback(
     log.complete(Receipt::new(effect, 0), first)
 }
 
-fn ignore_abort(attempt: &Attempt<'_>, retreat: &Rollout) -> Prepared {
-    let mut receipt = Receipt::new(Effect::Unchanged, retreat.newest);
+fn ignore_abort(attempt: &Attempt<'_>, mitigation: &Rollout) -> Prepared {
+    let mut receipt = Receipt::new(Effect::Unchanged, mitigation.newest);
     receipt.revision = attempt.revision;
     receipt.ignored = Some(format!(
         "version {} only stops flags or moves users toward their safe values, so its rollout continues: you can \
          end it with `meridian rollout abort {} --reason TEXT`",
-        retreat.version, attempt.write.at
+        mitigation.version, attempt.write.at
     ));
     Prepared { mutation: None, facts: None, receipt }
 }

@@ -31,8 +31,8 @@ mod tests {
     use proptest::prelude::*;
 
     use crate::formats::{self, check};
+    use crate::mitigation::Compass;
     use crate::objects::changed_ids;
-    use crate::retreat::Compass;
 
     #[test]
     fn text_in_another_encoding_is_refused_with_its_name() {
@@ -57,7 +57,7 @@ mod tests {
             let [before, after] = [&old, &new].map(|text| formats::index(Format::Text, text.clone().into()).unwrap());
             prop_assert!(after.objects().is_empty());
             prop_assert_eq!(changed_ids(&before, &after).is_empty(), old == new);
-            prop_assert!(!Compass::new(&[]).is_retreat(&before, &after));
+            prop_assert!(!Compass::new(&[]).is_mitigation(&before, &after));
         }
     }
 }

@@ -4,8 +4,8 @@
 mod copies;
 mod findings;
 mod fixture;
+mod mitigations;
 mod projects;
 mod properties;
-mod retreats;
 mod words;
 mod writing;

@@ -46,7 +46,7 @@ fn what(given: Option<write_request::What>) -> Result<What, Status> {
         }
         Some(Given::Rollback(rollback)) => rollback_to(rollback.to_version),
         Some(Given::Abort(abort)) => {
-            let to = if abort.unless_retreat { To::AbortUnlessRetreat } else { To::Abort };
+            let to = if abort.unless_retreat { To::AbortUnlessMitigation } else { To::Abort };
             What::Rollback(to(Some(abort.version).filter(|version| *version > 0)))
         }
         Some(Given::List(list)) => What::List(list.name.parse().map_err(invalid_list)?, list_change(list)?),

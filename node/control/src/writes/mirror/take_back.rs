@@ -2,8 +2,8 @@
 //!
 //! Other changes at the source wait for the rollout, because a busy source would otherwise never finish one.
 
+use meridian_flags::mitigation::{Compass, Direction};
 use meridian_flags::objects::{Id, changed_ids};
-use meridian_flags::retreat::{Compass, Direction};
 use meridian_model::Document;
 use meridian_model::facts::Origin;
 use meridian_model::queue::ObjectChange;
@@ -20,7 +20,7 @@ const REASON: &str = "rolled back at the source";
 #[derive(Default)]
 struct Carried {
     taken_back: Vec<Id>,
-    has_retreat: bool,
+    has_mitigation: bool,
 }
 
 /// `wanted` is the source's document with the pins kept. `None` if it takes no launch back.
@@ -35,12 +35,12 @@ pub(super) async fn prepare_take_back(
     if origin != Some(Origin::Mirror) || planted("mirror-spreads-launch") {
         return Ok(None);
     }
-    let Carried { taken_back, has_retreat } = compare(attempt, wanted).await?;
+    let Carried { taken_back, has_mitigation } = compare(attempt, wanted).await?;
     if taken_back.is_empty() {
         return Ok(None);
     }
-    // An abort would undo the retreat, so such a rollout goes on without the launch.
-    let prepared = if has_retreat && !planted("mirror-aborts-retreat") {
+    // An abort would undo the mitigation, so such a rollout goes on without the launch.
+    let prepared = if has_mitigation && !planted("mirror-aborts-retreat") {
         let restore =
             |id: &Id| NamedChange { name: id.to_string(), change: ObjectChange::AsInVersion(running.from) };
         let mut prepared =
@@ -66,13 +66,13 @@ async fn compare(attempt: &Attempt<'_>, wanted: &Document) -> Result<Carried, Wr
     let work = move || {
         let compass = Compass::new(&pins);
         let is_taken_back = |id: &Id| {
-            compass.direction(&newest, &wanted, id) == Direction::Retreat
+            compass.direction(&newest, &wanted, id) == Direction::Mitigation
                 || compass.direction(&settled, &wanted, id) != Direction::Other
         };
         let mut carried = Carried::default();
         for changed in changed_ids(&settled, &newest) {
             match compass.direction(&settled, &newest, &changed.id) {
-                Direction::Retreat => carried.has_retreat = true,
+                Direction::Mitigation => carried.has_mitigation = true,
                 Direction::Other if is_taken_back(&changed.id) => carried.taken_back.push(changed.id),
                 Direction::Other | Direction::Neutral => {}
             }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
+use meridian_flags::mitigation::known_safe_value;
 use meridian_flags::objects::{Id, SafeValue};
 use meridian_flags::pins::{held, stop_of};
-use meridian_flags::retreat::known_safe_value;
 use meridian_flags::stops::Stop;
 use meridian_model::queue::ObjectChange;
 use meridian_model::{Shown, Version};

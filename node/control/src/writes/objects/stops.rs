@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
+use meridian_flags::mitigation::known_safe_value;
 use meridian_flags::objects::{Connection, Id, Index, ObjectError, SafeValue, why_no_flag};
 use meridian_flags::pins::{held, stop_of};
-use meridian_flags::retreat::known_safe_value;
 use meridian_flags::stops::{Stop, is_inverted, is_running_experiment};
 use meridian_model::Shown;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;

@@ -1,7 +1,7 @@
 //! `meridian rollout check`: runs an operator's command beside a wait, and reports what it finds.
 //!
 //! Only exit codes 0 and 1 are findings. A command that cannot run, hangs or lacks data leaves the stage waiting.
-//! So does a failure during a retreat, because the errors that it sees may be those that the retreat cures.
+//! So does a failure during a mitigation, because the errors that it sees may be those that the mitigation fixes.
 
 use std::convert::Infallible;
 use std::ffi::OsStr;

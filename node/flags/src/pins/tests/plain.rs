@@ -1,4 +1,4 @@
-//! Paths, copies, retreats and the order of members in plain JSON.
+//! Paths, copies, mitigations and the order of members in plain JSON.
 
 use fastrand::Rng;
 use serde_json::Value;
@@ -8,8 +8,8 @@ use super::environment::Environment;
 use super::law::{BUG, text};
 use super::*;
 use crate::edits::{Change, edit};
+use crate::mitigation::Compass;
 use crate::objects::{Id, SAFE_VALUE};
-use crate::retreat::Compass;
 use crate::rules;
 
 const TWINS: &str =
@@ -113,15 +113,16 @@ fn move_items() -> Result<(), String> {
 }
 
 #[test]
-fn each_switch_toward_its_safe_value_is_a_retreat_and_no_other() {
+fn each_switch_toward_its_safe_value_is_a_mitigation_and_no_other() {
     let mut random = Rng::with_seed(1);
     for _ in 0..300 {
         let old = json(&document(Format::Json, &mut random));
         for Switch { pointer, is_on, safe } in switches(&old, "") {
             let mut new = old.clone();
             *new.pointer_mut(&pointer).unwrap() = (!is_on).into();
-            let is_retreat = Compass::new(&[]).is_retreat(&index(&old.to_string()), &index(&new.to_string()));
-            assert_eq!(is_retreat, is_on != safe, "{pointer} in {old}");
+            let is_mitigation =
+                Compass::new(&[]).is_mitigation(&index(&old.to_string()), &index(&new.to_string()));
+            assert_eq!(is_mitigation, is_on != safe, "{pointer} in {old}");
         }
     }
 }

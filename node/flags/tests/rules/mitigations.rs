@@ -1,17 +1,17 @@
-//! Which changes are retreats.
+//! Which changes are mitigations.
 
 use meridian_flags::edits::Change;
 use meridian_flags::formats;
+use meridian_flags::mitigation::{Compass, known_safe_value, may_launch_another};
 use meridian_flags::objects::Index;
-use meridian_flags::retreat::{Compass, known_safe_value, may_launch_another};
 use meridian_flags::rule_model::Kind;
 use meridian_model::Format;
 use serde_json::{Value, json};
 
 use crate::fixture::{FORMATS, attribute, change, create, edit, flagd, index, rules_of, statsig, unleash};
 
-fn is_retreat(old: &Index, new: &Index) -> bool {
-    Compass::new(&[]).is_retreat(old, new)
+fn is_mitigation(old: &Index, new: &Index) -> bool {
+    Compass::new(&[]).is_mitigation(old, new)
 }
 
 fn rule(countries: &[&str], share: u32) -> Value {
@@ -20,7 +20,7 @@ fn rule(countries: &[&str], share: u32) -> Value {
 }
 
 #[test]
-fn edit_is_a_retreat_only_if_no_user_gains_the_flag() {
+fn edit_is_a_mitigation_only_if_no_user_gains_the_flag() {
     for format in FORMATS {
         for (before, after, expected) in [
             (json!([rule(&[], 100)]), json!([rule(&[], 0)]), true),
@@ -39,22 +39,22 @@ fn edit_is_a_retreat_only_if_no_user_gains_the_flag() {
                 let stored = std::mem::replace(&mut flag.rules, rules_of(after.clone()));
                 flag.rules.iter_mut().zip(stored).for_each(|(rule, stored)| rule.id = stored.id);
             });
-            assert_eq!(is_retreat(&old, &new), expected, "{format}: {before} to {after}");
-            assert!(!is_retreat(&new, &old), "{format}: {after} to {before}");
+            assert_eq!(is_mitigation(&old, &new), expected, "{format}: {before} to {after}");
+            assert!(!is_mitigation(&new, &old), "{format}: {after} to {before}");
         }
     }
 }
 
 #[test]
-fn switch_off_is_a_retreat_unless_another_change_comes_with_it() {
+fn switch_off_is_a_mitigation_unless_another_change_comes_with_it() {
     for format in FORMATS {
         let (old, id) = create(&formats::empty_index(format), "f", Kind::Flag, json!([rule(&[], 50)]));
         let (old, segment) = create(&old, "near", Kind::Segment, json!([rule(&["DE", "FR"], 100)]));
         let (off, _) = change(&old, &[(id.into(), Change::Switch(false))]);
-        assert!(is_retreat(&old, &off) && !is_retreat(&off, &old), "{format}");
-        assert!(!is_retreat(&old, &create(&off, "g", Kind::Flag, json!([rule(&[], 1)])).0), "{format}");
+        assert!(is_mitigation(&old, &off) && !is_mitigation(&off, &old), "{format}");
+        assert!(!is_mitigation(&old, &create(&off, "g", Kind::Flag, json!([rule(&[], 1)])).0), "{format}");
         let smaller = edit(&off, &segment, |flag| flag.rules = rules_of(json!([rule(&["DE"], 100)])));
-        assert!(!is_retreat(&old, &smaller), "{format}");
+        assert!(!is_mitigation(&old, &smaller), "{format}");
     }
 }
 
@@ -115,7 +115,7 @@ fn direction_follows_the_safe_value_and_the_buckets() {
         ("namesake on", namesakes(false), namesakes(true), false),
         ("deletion", plain(json!({"a": true})), plain(json!({})), false),
     ] {
-        assert_eq!(is_retreat(&old, &new), expected, "{case}");
+        assert_eq!(is_mitigation(&old, &new), expected, "{case}");
     }
 }
 

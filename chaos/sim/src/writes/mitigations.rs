@@ -1,8 +1,8 @@
-//! The model test of retreats. Its model is who is *exposed*: the users who get a flag's unsafe value from the evaluator.
+//! The model test of mitigations. Its model is who is *exposed*: the users who get a flag's unsafe value from the evaluator.
 //!
 //! 1. A check or an alert leaves a rollout that only takes users out of that set, and aborts one that adds a user.
 //! 2. Neither a mirror nor its rollout exposes a user that the source does not expose.
-//! 3. A retreat begins in the first stage, and an operator's abort ends it.
+//! 3. A mitigation begins in the first stage, and an operator's abort ends it.
 //! 4. A queued stop arrives however the rollout before it ends, and no resume overtakes a queued correction.
 //! 5. No queued change refuses a stop, and the ticket of a change that gives way says so.
 

@@ -1,10 +1,10 @@
-//! Asks [`meridian_flags::retreat`] about the documents of an environment (ADR 0050).
+//! Asks [`meridian_flags::mitigation`] about the documents of an environment (ADR 0050).
 
 use std::sync::Arc;
 
 use meridian_flags::edits::Change;
+use meridian_flags::mitigation::{Compass, known_safe_value, may_launch_another};
 use meridian_flags::objects::{Index, ObjectError, SAFE_VALUE};
-use meridian_flags::retreat::{Compass, known_safe_value, may_launch_another};
 use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::ObjectChange;
 use meridian_model::{EnvironmentRef, Mutation, Shown};
@@ -25,22 +25,22 @@ pub(super) enum StopPace {
 }
 
 impl Attempt<'_> {
-    /// Whether the running rollout is a retreat. One whose documents cannot be read is none.
-    pub(super) async fn is_retreat_running(&self) -> Result<bool, WriteError> {
+    /// Whether the running rollout is a mitigation. One whose documents cannot be read is none.
+    pub(super) async fn is_mitigation_running(&self) -> Result<bool, WriteError> {
         match self.documents.served_indexes(self.directory).await {
             Err(WriteError::Read(_) | WriteError::Index(_)) => Ok(false),
-            served => self.is_retreat(served?, self.stop_pins()).await,
+            served => self.is_mitigation(served?, self.stop_pins()).await,
         }
     }
 
-    /// Whether a write would begin the rollout of a retreat.
-    pub(super) async fn begins_retreat(&self, prepared: Prepared) -> Result<bool, WriteError> {
+    /// Whether a write would begin the rollout of a mitigation.
+    pub(super) async fn begins_mitigation(&self, prepared: Prepared) -> Result<bool, WriteError> {
         let Some(Mutation::Publish { document, .. }) = &prepared.mutation else { return Ok(false) };
         let mut documents = self.documents.served_indexes(self.directory).await?;
         documents.extend(self.documents.index(document).await?);
         let mut pins = self.stop_pins();
         pins.extend(prepared.facts.into_iter().flat_map(|facts| facts.new_pins));
-        self.is_retreat(documents, pins).await
+        self.is_mitigation(documents, pins).await
     }
 
     /// The policy may let these changes skip the stages if each stops a flag with its settled safe value.
@@ -72,9 +72,9 @@ impl Attempt<'_> {
         stops.map(|(_, pin)| Pin::clone(pin)).collect()
     }
 
-    async fn is_retreat(&self, documents: Vec<Arc<Index>>, pins: Vec<Pin>) -> Result<bool, WriteError> {
+    async fn is_mitigation(&self, documents: Vec<Arc<Index>>, pins: Vec<Pin>) -> Result<bool, WriteError> {
         let Ok([old, new]) = <[_; 2]>::try_from(documents) else { return Ok(false) };
-        self.documents.run(move || Ok(Compass::new(&pins).is_retreat(&old, &new))).await
+        self.documents.run(move || Ok(Compass::new(&pins).is_mitigation(&old, &new))).await
     }
 }
 

@@ -1,4 +1,4 @@
-//! What checks, alerts, guards, mirrors and policies do with stops and other retreats.
+//! What checks, alerts, guards, mirrors and policies do with stops and other mitigations.
 
 use serde_json::{Value, json};
 
@@ -96,7 +96,7 @@ fn mirror_withdraws_a_launch_that_its_source_takes_back() {
     assert_eq!(rollout(&at)["reason"], "rolled back at the source");
     poll([50, 50], [50, 50], 4);
     poll([30, 0], [30, 0], 6);
-    // This rollout also has a retreat, so it goes on.
+    // This rollout also has a mitigation, so it goes on.
     poll([0, 0], [10, 0], 6);
 }
 

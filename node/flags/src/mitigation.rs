@@ -1,4 +1,4 @@
-//! Tells whether a change is a retreat: it only stops flags, or moves users toward their safe values (ADR 0050).
+//! Tells whether a change is a mitigation: it only stops flags, or moves users toward their safe values (ADR 0050).
 //!
 //! The answer depends only on two documents and the stops, so it is the same for each kind of write.
 
@@ -30,7 +30,7 @@ const MAX_DEPTH: usize = 16;
 pub enum Direction {
     /// Each user keeps their value.
     Neutral,
-    Retreat,
+    Mitigation,
     /// A launch, or a change that cannot be classified.
     Other,
 }
@@ -77,9 +77,9 @@ impl<'a> Compass<'a> {
         Self { pins, compared_bytes: Cell::new(0) }
     }
 
-    pub fn is_retreat(&self, old: &Index, new: &Index) -> bool {
+    pub fn is_mitigation(&self, old: &Index, new: &Index) -> bool {
         let directions = changed_ids(old, new).into_iter().map(|it| self.direction(old, new, &it.id));
-        directions.max() == Some(Direction::Retreat)
+        directions.max() == Some(Direction::Mitigation)
     }
 
     /// The direction of one object. The old document names the safe value, so that a launch cannot declare itself safe.
@@ -113,7 +113,7 @@ impl<'a> Compass<'a> {
             if is_on != switch::get(before.of_type, was) {
                 directions.push(match stopped.get(&was.span_in(old.document()).start) {
                     Some(id) => self.of_flag(old, new, id)?,
-                    None if is_on == Some(safe_value::of_entry(was)) => Direction::Retreat,
+                    None if is_on == Some(safe_value::of_entry(was)) => Direction::Mitigation,
                     None => Direction::Other,
                 });
             }
@@ -132,7 +132,7 @@ impl<'a> Compass<'a> {
         let is_same_value = gave.as_ref().map(|it| &it.json) == gives.as_ref().map(|it| &it.json);
         let ends_groups = is_running_experiment(old, id) && !is_running_experiment(new, id);
         match [&gave, &gives].map(|value| value.as_ref().is_some_and(|value| self.is_stop(id, value))) {
-            [_, true] if !is_same_value || ends_groups => return Some(Direction::Retreat),
+            [_, true] if !is_same_value || ends_groups => return Some(Direction::Mitigation),
             [true, false] => return Some(Direction::Other),
             _ if old.targets(id).ne(new.targets(id)) => return Some(Direction::Other),
             _ => {}
@@ -142,7 +142,7 @@ impl<'a> Compass<'a> {
         let is_safe = match (before.enabled, after.enabled, gives) {
             // These rules reach no user now, but a resume serves them.
             (Some(false), Some(false), _) if is_same_value => {
-                return of_rules().filter(|it| *it == Direction::Retreat).or(Some(Direction::Neutral));
+                return of_rules().filter(|it| *it == Direction::Mitigation).or(Some(Direction::Neutral));
             }
             (Some(true), Some(true), _) | (None, None, _) => return of_rules(),
             (_, _, Some(gives)) => Some(gives.json) == safe,
@@ -154,7 +154,7 @@ impl<'a> Compass<'a> {
             // No user had the safe value of this on/off flag.
             _ => safe.as_deref() == Some("true") && gave.is_some_and(|gave| gave.json == "false"),
         };
-        is_safe.then_some(Direction::Retreat)
+        is_safe.then_some(Direction::Mitigation)
     }
 
     fn of_rules(&self, old: &Index, new: &Index, id: &Id, safe: Option<&str>) -> Option<Direction> {
@@ -168,7 +168,7 @@ impl<'a> Compass<'a> {
         let is_mutual = || after.only_move_to(safe, &before);
         before
             .only_move_to(safe, &after)
-            .then(|| if is_mutual() { Direction::Neutral } else { Direction::Retreat })
+            .then(|| if is_mutual() { Direction::Neutral } else { Direction::Mitigation })
     }
 
     fn is_stop(&self, id: &Id, value: &SafeValue) -> bool {

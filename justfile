@@ -154,7 +154,7 @@ mutants RULES *REVISION:
 # The whole matrix with 10,000 evaluations on three new seeds. Writes docs/reference/tested-clients.md.
 [group("test"), private]
 clients: build-dist
-    cargo build --workspace --example trials
+    cargo build --workspace --example explain
     node/tests/sdk/lint.sh --proof
     node/tests/sdk/run.sh target/dist/meridian --proof
     node/tests/run.sh target/dist/meridian vendors

@@ -104,7 +104,7 @@ jobs:
           END
       - name: Build the clients, which must not count against the part's limit
         if: matrix.name == 'clients'
-        run: cargo build --workspace --example trials && node/tests/sdk/run.sh - --install --proof
+        run: cargo build --workspace --example explain && node/tests/sdk/run.sh - --install --proof
       - name: Run the parts
         # A named shell has pipefail, without which tee hides a failure.
         shell: bash

@@ -4,8 +4,8 @@ use std::sync::LazyLock;
 use std::time::Duration;
 
 use meridian_evaluation::Budget;
+use meridian_evaluation::explain::Surroundings;
 use meridian_evaluation::statsig::{Engine, Question, Visit};
-use meridian_evaluation::trial::Surroundings;
 use meridian_model::{Digest, EnvironmentRef};
 use meridian_proto::raft::ActivityRequest;
 use meridian_proto::{config, statsig};

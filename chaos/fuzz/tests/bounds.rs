@@ -2,8 +2,8 @@
 
 #![allow(clippy::unwrap_used)]
 
+use meridian_evaluation::explain::{self, Surroundings};
 use meridian_evaluation::flagd::{Engine, Failure, User};
-use meridian_evaluation::trial::{self, Surroundings};
 use meridian_evaluation::{Budget, Context, unleash};
 use meridian_flags::formats;
 use meridian_fuzz::evaluation::flagd::{LOOPS, OPERATORS, flag_set};
@@ -67,7 +67,7 @@ fn variant(document: &[u8], context: &Value, mut budget: Budget) -> Result<Strin
 fn try_user(format: Format, document: &[u8], id: &str, user: &Value) -> String {
     let index = formats::index(format, document.to_vec().into()).unwrap();
     let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
-    trial::try_user(&index, id, user.as_object().unwrap(), &surroundings).unwrap().to_string()
+    explain::try_user(&index, id, user.as_object().unwrap(), &surroundings).unwrap().to_string()
 }
 
 /// The innermost operator compares and prints the deepest value of a context.
@@ -159,7 +159,7 @@ fn unleash_constraints_that_multiply_fail_alone() {
 }
 
 #[test]
-fn statsig_trials_that_multiply_cannot_tell() {
+fn statsig_explanations_that_multiply_cannot_tell() {
     let project = |operator: &str, target: Value| {
         let rule = json!({"id": "r", "conditions": ["c"], "passPercentage": 50, "returnValue": true});
         let gate = json!({"enabled": true, "salt": "s", "defaultValue": false, "rules": [rule]});

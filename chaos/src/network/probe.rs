@@ -56,12 +56,12 @@ impl Network {
         let address = self.hosts[to].at(PORT);
         let began = Instant::now();
         // Separates these datagrams from late ones of earlier probes.
-        let trial = uuid::Uuid::new_v4();
+        let nonce = uuid::Uuid::new_v4();
         let send = async {
             let mut sent = Vec::new();
             for number in 0..datagrams {
                 sent.push(began.elapsed());
-                let mut datagram = [&trial.as_bytes()[..], &number.to_be_bytes()].concat();
+                let mut datagram = [&nonce.as_bytes()[..], &number.to_be_bytes()].concat();
                 datagram.resize(bytes, 0);
                 sender.send_to(&datagram, address).await.context("cannot send a datagram")?;
                 sleep(PAUSE).await;
@@ -75,7 +75,7 @@ impl Network {
             while arrived.len() < datagrams as usize {
                 let Ok(received) = timeout_at(deadline, receiver.recv(&mut datagram)).await else { break };
                 if received.context("cannot receive a datagram")? == bytes
-                    && datagram[..16] == *trial.as_bytes()
+                    && datagram[..16] == *nonce.as_bytes()
                 {
                     let number = u32::from_be_bytes([datagram[16], datagram[17], datagram[18], datagram[19]]);
                     arrived.push((number, began.elapsed()));

@@ -18,7 +18,7 @@ mod rollout;
 mod service_levels;
 mod status;
 mod traffic;
-mod trial;
+mod try_user;
 mod unconfirmed;
 
 pub use change::*;
@@ -36,7 +36,7 @@ pub use rollout::*;
 pub use service_levels::*;
 pub use status::*;
 pub use traffic::*;
-pub use trial::*;
+pub use try_user::*;
 pub use unconfirmed::*;
 
 /// JSON that the node has written. Null if there is none.

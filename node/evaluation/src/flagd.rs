@@ -10,6 +10,7 @@ use crate::guard::with_stack;
 use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
 
 mod cbor;
+pub(crate) mod explain;
 mod metering;
 mod operators;
 mod outline;
@@ -17,7 +18,6 @@ mod part;
 pub(crate) mod review;
 mod rules;
 mod set;
-pub(crate) mod trial;
 mod user;
 
 use operators::Hashing;

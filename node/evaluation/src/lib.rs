@@ -9,12 +9,12 @@
 mod budget;
 mod context;
 mod engine;
+pub mod explain;
 pub mod flagd;
 mod guard;
 mod pattern;
 mod review;
 pub mod statsig;
-pub mod trial;
 pub mod unleash;
 
 pub use budget::Budget;

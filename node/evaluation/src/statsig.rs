@@ -1,24 +1,24 @@
 //! Evaluates a Statsig project as Server Core 0.24 evaluates what nodes serve (ADR 0046).
 //!
-//! One [`walk`] serves the answers for browsers and phones, and the trials of `flag try`. It evaluates each gate and
+//! One [`walk`] serves the answers for browsers and phones, and the explanations of `flag try`. It evaluates each gate and
 //! each condition at most once for a user.
 
+use crate::explain::Surroundings;
 use crate::guard::with_stack;
 use crate::review::COMPILING_OPERATORS;
-use crate::trial::Surroundings;
 use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
 
 mod answer;
 mod condition;
 mod device;
 mod disputes;
+pub(crate) mod explain;
 mod flaw;
 mod name;
 mod operand;
 mod operator;
 mod project;
 pub(crate) mod review;
-pub(crate) mod trial;
 mod user;
 mod user_agent;
 mod walk;

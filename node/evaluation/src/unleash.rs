@@ -19,11 +19,11 @@ use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
 mod additions;
 mod audit;
 mod document;
+pub(crate) mod explain;
 mod flaw;
 mod probes;
 pub(crate) mod review;
 mod test;
-pub(crate) mod trial;
 mod user;
 mod variants;
 

@@ -23,7 +23,7 @@
 //! | [`observability`] | metrics, traces, service levels and host status |
 //! | [`listener`] | connections and their limits |
 //! | [`room`] | the bytes and places that clients hold, shared fairly |
-//! | [`trial`] | small rooms and planted bugs, for a generated test |
+//! | [`fault_injection`] | small rooms and planted bugs, for a generated test |
 //! | `claimant` | the tenants that share streams and connections |
 //! | [`lifecycle`] | serving state and health |
 //! | [`objects`] | indexes of documents, and kept answers about their objects |
@@ -43,6 +43,7 @@ pub mod config;
 pub mod counters;
 pub mod derived;
 pub mod events;
+pub mod fault_injection;
 pub mod fullness;
 pub mod grpc;
 pub mod http;
@@ -60,7 +61,6 @@ pub mod room;
 pub mod shares;
 pub mod tls;
 pub mod traffic;
-pub mod trial;
 pub mod uptake;
 mod when_woken;
 mod workers;

@@ -17,7 +17,7 @@ use parking_lot::Mutex;
 use tokio_util::sync::CancellationToken;
 
 use crate::claimant::{Claimant, Tenant};
-use crate::trial::{self, Bug};
+use crate::fault_injection::{self, Bug};
 
 /// What a request holds besides its body. It bounds the number of small uploads.
 const REQUEST_BYTES: usize = 8 << 10;
@@ -97,7 +97,7 @@ fn address(from: Option<SocketAddr>) -> Tenant {
 
 impl Room {
     pub fn new(capacity: usize) -> Self {
-        Self { slots: Arc::default(), capacity: trial::capacity(capacity) }
+        Self { slots: Arc::default(), capacity: fault_injection::capacity(capacity) }
     }
 
     /// A claim of one place.

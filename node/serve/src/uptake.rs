@@ -85,7 +85,7 @@ pub use saved::SavedRosters;
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The counts of keys in one answer: those of about 5,000 keys. A rollout whose keys do not fit is held.
-const MAX_TRIAL_BYTES: usize = 256 << 10;
+const MAX_ANALYSIS_BYTES: usize = 256 << 10;
 
 /// The rosters in one answer: about 25,000 lost streams, or 50,000 new ones. An edge sends a quarter of that.
 const MAX_ROSTER_BYTES: usize = 1 << 20;
@@ -310,34 +310,37 @@ impl Uptake {
         let has_rollout = |at: &EnvironmentRef| staged(at).is_some();
         let neighbours = LazyCell::new(|| self.clients.neighbours(has_rollout));
         let mut bytes = 0;
-        let versions = questions.iter().filter_map(|UptakeQuestion { environment, version, trial }| {
-            let at = parse(environment)?;
-            let serves = view.served(&at).map_or(0, |served| served.release.version);
-            let trial = trial.as_ref().zip(staged(&at)).filter(|(asked, it)| asked.rollout == it.version);
-            let trial = trial.map(|(asked, staged)| {
-                let exposed = match view.directory.running_rollout(&at) {
-                    _ if serves > staged.from => Exposed::All,
-                    // An edge has no such row, and lacks the document.
-                    Some(rollout) if rollout.policy.has_canary_stage => Exposed::CanaryKeys,
-                    Some(_) | None => Exposed::None,
+        let versions =
+            questions.iter().filter_map(|UptakeQuestion { environment, version, trial: analysis }| {
+                let at = parse(environment)?;
+                let serves = view.served(&at).map_or(0, |served| served.release.version);
+                let analysis =
+                    analysis.as_ref().zip(staged(&at)).filter(|(asked, it)| asked.rollout == it.version);
+                let analysis = analysis.map(|(asked, staged)| {
+                    let exposed = match view.directory.running_rollout(&at) {
+                        _ if serves > staged.from => Exposed::All,
+                        // An edge has no such row, and lacks the document.
+                        Some(rollout) if rollout.policy.has_canary_stage => Exposed::CanaryKeys,
+                        Some(_) | None => Exposed::None,
+                    };
+                    let mut counts =
+                        self.clients.canary_analysis(&at, *version, asked, exposed, *neighbours, has_rollout);
+                    counts.is_truncated = bytes + counts.encoded_len() > MAX_ANALYSIS_BYTES;
+                    if counts.is_truncated {
+                        counts.keys.clear();
+                    }
+                    bytes += counts.encoded_len();
+                    counts
+                });
+                let question =
+                    UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
+                let counts = match roster_bytes {
+                    Some(_) => self.clients.roster(&at, *version),
+                    None => self.clients.progress(&at, *version),
                 };
-                let mut counts = self.clients.trial(&at, *version, asked, exposed, *neighbours, has_rollout);
-                counts.is_truncated = bytes + counts.encoded_len() > MAX_TRIAL_BYTES;
-                if counts.is_truncated {
-                    counts.keys.clear();
-                }
-                bytes += counts.encoded_len();
-                counts
+                let counts = VersionUptake { question: Some(question), serves, trial: analysis, ..counts };
+                Some(self.clients.discounted(counts))
             });
-            let question =
-                UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
-            let counts = match roster_bytes {
-                Some(_) => self.clients.roster(&at, *version),
-                None => self.clients.progress(&at, *version),
-            };
-            let counts = VersionUptake { question: Some(question), serves, trial, ..counts };
-            Some(self.clients.discounted(counts))
-        });
         let mut versions = Vec::from_iter(versions);
         if let Some(mut bytes_left) = roster_bytes {
             // The smallest come first, so that a large fleet cuts only its own lists.

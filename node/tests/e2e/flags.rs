@@ -1,4 +1,4 @@
-//! Flags as people use them: words, last changes, the stop, copies and trials.
+//! Flags as people use them: words, last changes, the stop, copies and `flag try`.
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -197,7 +197,7 @@ fn comparison_needs_a_reader_of_both_environments() {
 }
 
 #[test]
-fn trial_looks_into_id_lists() {
+fn explanation_looks_into_id_lists() {
     let live = Place::new("flags-lists/live");
     live.run("flag create ENV beta --format statsig --share 100");
     let mut gate: Value = serde_json::from_str(live.object("beta")["text"].as_str().unwrap()).unwrap();

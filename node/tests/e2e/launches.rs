@@ -1,7 +1,7 @@
 //! A launch keeps the staff's rule and ramps everyone else, and no hint on the way gives a flag to more users.
 
 use fastrand::Rng;
-use meridian_evaluation::trial::{Subject, Surroundings};
+use meridian_evaluation::explain::{Subject, Surroundings};
 use meridian_flags::objects::Index;
 use meridian_flags::rule_model::{Flag, Kind, Operator, Rule, Test, ValueType, Variant};
 use meridian_flags::{formats, rules};

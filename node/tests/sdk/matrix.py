@@ -143,7 +143,7 @@ def main():
         return
     clients = [client for client in chosen if client.name in installed.read_text().split()]
     if not TRIALS.exists():
-        skip(", ".join(NEED_TRIALS), f"{TRIALS} is missing (cargo build --workspace --example trials)")
+        skip(", ".join(NEED_TRIALS), f"{TRIALS} is missing (cargo build --workspace --example explain)")
         names = [name for name in names if name not in NEED_TRIALS]
     checks = {name: import_module(name).run for name in names} | ({} if options.checks else {"own checks": run_own_checks})
     print(f"{len(clients)} clients, seeds {options.seeds}")

@@ -1,6 +1,6 @@
 """Documents with their users, and what the reference gives these users.
 
-The reference is the engine of `meridian flag try`, through the example `trials` of node/evaluation.
+The reference is the engine of `meridian flag try`, through the example `explain` of node/evaluation.
 """
 
 import base64
@@ -17,7 +17,7 @@ from harness import TARGET
 from random_rules import ID_LIST, LISTED
 from users import STATSIG_FIELDS, draw, flagd_users, statsig_users
 
-TRIALS = TARGET / "debug/examples/trials"
+TRIALS = TARGET / "debug/examples/explain"
 STATSIG_TYPES = {"gate": "feature_gates", "config": "dynamic_configs", "layer": "layer_configs"}
 FLAGD_TYPES = {bool: "boolean", int: "number", float: "number", str: "string", list: "object", dict: "object"}
 ENTRIES = [base64.b64encode(hashlib.sha256(user.encode()).digest()).decode()[:8] for user in LISTED]

@@ -17,7 +17,7 @@ use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
 use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind};
 use meridian_proto::config::{Format, WatchConfigRequest};
 use meridian_serve::config::Limits;
-use meridian_serve::trial::{self, Bug};
+use meridian_serve::fault_injection::{self, Bug};
 use meridian_testing::DEADLINE;
 use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
@@ -299,7 +299,7 @@ async fn start(files: &TempDir) -> (Node, Host) {
 }
 
 async fn first_breach(seeds: Range<u64>, bug: Option<Bug>) -> Option<String> {
-    trial::begin(bug);
+    fault_injection::begin(bug);
     let files = tempfile::tempdir().unwrap();
     let (_node, host) = start(&files).await;
     for seed in seeds {

@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use meridian_chaos::random::Random;
-use meridian_evaluation::trial::{Surroundings, try_user};
+use meridian_evaluation::explain::{Surroundings, try_user};
 use meridian_flags::formats;
 use meridian_flags::objects::Type;
 use meridian_model::Format;

@@ -16,7 +16,7 @@ use meridian_client::Error;
 use meridian_client::proto::admin::{ObjectChange, object_change};
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self as v2, Effect};
-use meridian_evaluation::trial::{Surroundings, try_user};
+use meridian_evaluation::explain::{Surroundings, try_user};
 use meridian_flags::formats;
 use meridian_model::Format;
 use meridian_model::bounds::MAX_QUEUED_CHANGES;

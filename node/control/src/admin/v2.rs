@@ -20,7 +20,7 @@ mod mirrors;
 mod objects;
 mod projects;
 pub(super) mod tokens;
-mod trial;
+mod try_user;
 mod wire;
 mod write;
 
@@ -48,7 +48,7 @@ calls! {
     history(HistoryRequest) -> HistoryResponse: history::history;
     describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse: objects::describe_objects;
     compare_objects(CompareObjectsRequest) -> CompareObjectsResponse: objects::compare_objects;
-    try_user(TryUserRequest) -> TryUserResponse: trial::try_user;
+    try_user(TryUserRequest) -> TryUserResponse: try_user::try_user;
     get_projects(GetProjectsRequest) -> GetProjectsResponse: projects::get_projects;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse: environments::list_environments;
     amend(AmendRequest) -> AmendResponse: environments::amend;

@@ -154,7 +154,7 @@ async fn compare(call: Call) -> Result<Response, Status> {
 async fn evaluate(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, query, body } = call;
     query.finish("the body")?;
-    let mut asked = gateway::read(body, MAX_BODY_BYTES, body::trial).await?;
+    let mut asked = gateway::read(body, MAX_BODY_BYTES, body::try_user).await?;
     (asked.project, asked.environment) = (project, environment);
     let tried = session.call(AdminV2::try_user, asked).await?;
     gateway::respond(move || json!(views::Tried::from(tried))).await

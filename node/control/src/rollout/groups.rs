@@ -50,10 +50,10 @@ pub(super) fn is_in_stage(rollout: &Rollout, region: &Name) -> bool {
 
 impl Survey {
     /// The nodes that answer about this rollout, with their counts.
-    pub(super) fn trials(&self, at: &EnvironmentRef, rollout: &Rollout) -> Vec<(&Node, &TrialCounts)> {
+    pub(super) fn analyses(&self, at: &EnvironmentRef, rollout: &Rollout) -> Vec<(&Node, &TrialCounts)> {
         let answers = self.answers(at, rollout.newest, Some(rollout)).into_iter();
-        let trials = answers.filter_map(|(node, counts)| Some((node, counts?.trial.as_ref()?)));
-        trials.filter(|(_, trial)| trial.rollout == rollout.version).collect()
+        let analyses = answers.filter_map(|(node, counts)| Some((node, counts?.trial.as_ref()?)));
+        analyses.filter(|(_, analysis)| analysis.rollout == rollout.version).collect()
     }
 
     /// Adds the baselines of this survey to the kept ones. `ticks` must be older than the survey.
@@ -61,7 +61,9 @@ impl Survey {
         let environment = at.to_string();
         let stage_ms = (rollout.baked_ticks + ticks.saturating_sub(rollout.since_tick)).saturating_mul(1_000);
         let mut newer = Vec::new();
-        for (node, trial) in self.trials(at, rollout).into_iter().filter(|(_, trial)| trial.is_exposed) {
+        for (node, analysis) in
+            self.analyses(at, rollout).into_iter().filter(|(_, analysis)| analysis.is_exposed)
+        {
             let runs = || self.kept.of(&environment, rollout.version).filter(|kept| kept.node == node.id);
             let known = runs().find(|kept| kept.boot == node.boot);
             // Edges come and go, so a young one has not lost anything.
@@ -72,7 +74,7 @@ impl Survey {
             let lost_in_stage =
                 known.map_or(if is_lost { rollout.stage() } else { 0 }, |it| it.lost_in_stage);
             let earlier = known.map_or(&[][..], |known| &known.keys);
-            let keys = if lost_in_stage > 0 { peaks(trial, earlier) } else { baselines(trial) };
+            let keys = if lost_in_stage > 0 { peaks(analysis, earlier) } else { baselines(analysis) };
             if node.edge.is_none() || known.is_some() || !keys.is_empty() {
                 newer.push(KeptCounts {
                     environment: environment.clone(),
@@ -81,7 +83,7 @@ impl Survey {
                     boot: node.boot,
                     region: node.region.to_string(),
                     lost_in_stage,
-                    neighbours_before: trial.neighbours_before,
+                    neighbours_before: analysis.neighbours_before,
                     keys,
                     uptime_ms: node.uptime_ms,
                 });
@@ -103,17 +105,17 @@ impl Survey {
         let mut regions = BTreeMap::<Name, Controls>::new();
         let mut kept: BTreeMap<_, _> =
             self.kept.of(&at.to_string(), rollout.version).map(|it| ((it.node, it.boot), it)).collect();
-        for (node, trial) in self.trials(at, rollout) {
+        for (node, analysis) in self.analyses(at, rollout) {
             // The peaks of a node that has lost its numbers replace its baselines.
             let run = (node.id, node.boot);
             let is_lost = kept.get(&run).is_some_and(|kept| kept.lost_in_stage > 0);
             let region = regions.entry(node.region.clone()).or_default();
-            add(&mut region.neighbours, trial.neighbours);
+            add(&mut region.neighbours, analysis.neighbours);
             if !is_lost {
                 kept.remove(&run);
-                add(&mut region.neighbours_before, trial.neighbours_before);
+                add(&mut region.neighbours_before, analysis.neighbours_before);
             }
-            for counts in &trial.keys {
+            for counts in &analysis.keys {
                 let place = || (node.region.clone(), counts.key);
                 if counts.is_exposed {
                     let sum = sums.entry(place()).or_default();
@@ -160,16 +162,16 @@ impl Survey {
     }
 }
 
-fn baselines(trial: &TrialCounts) -> Vec<KeyCounts> {
+fn baselines(analysis: &TrialCounts) -> Vec<KeyCounts> {
     let has_any = |it: &Baseline| it.before > 0 || !it.ends.is_empty();
-    let keys = trial.keys.iter().filter(|it| it.is_exposed && it.baseline.as_ref().is_some_and(has_any));
+    let keys = analysis.keys.iter().filter(|it| it.is_exposed && it.baseline.as_ref().is_some_and(has_any));
     keys.map(|it| KeyCounts { key: it.key, baseline: it.baseline.clone(), ..KeyCounts::default() }).collect()
 }
 
 /// The most clients that a node has had of each key, as if they had been there before the version.
-fn peaks(trial: &TrialCounts, earlier: &[KeyCounts]) -> Vec<KeyCounts> {
+fn peaks(analysis: &TrialCounts, earlier: &[KeyCounts]) -> Vec<KeyCounts> {
     let mut peaks = BTreeMap::new();
-    for counts in trial.keys.iter().filter(|counts| counts.is_exposed).chain(earlier) {
+    for counts in analysis.keys.iter().filter(|counts| counts.is_exposed).chain(earlier) {
         let before = counts.baseline.as_ref().map_or(0, |baseline| baseline.before);
         let peak = peaks.entry(counts.key).or_insert(0);
         *peak = counts.present.max(before).max(*peak);

@@ -221,9 +221,9 @@ impl Evidence<'_> {
             return None;
         }
         let clients = |on_edges: bool| {
-            let trials =
-                survey.trials(at, rollout).into_iter().filter(|(node, _)| node.edge.is_some() == on_edges);
-            let keys = trials.flat_map(|(_, trial)| &trial.keys).filter(|counts| counts.is_canary);
+            let analyses =
+                survey.analyses(at, rollout).into_iter().filter(|(node, _)| node.edge.is_some() == on_edges);
+            let keys = analyses.flat_map(|(_, analysis)| &analysis.keys).filter(|counts| counts.is_canary);
             keys.map(|counts| u64::from(counts.present)).sum::<u64>()
         };
         let version = rollout.newest;

@@ -189,14 +189,20 @@ impl World {
             let (region, exposed, serves) =
                 if id < 2 { ("canary", Exposed::All, 42) } else { ("rest", Exposed::None, 41) };
             let neighbours = clients.neighbours(|other| other == at);
-            let trial =
-                Some(
-                    clients.trial(at, 42, asked.trial.as_ref().unwrap(), exposed, neighbours, |other| {
-                        other == at
-                    }),
-                );
-            let versions =
-                vec![VersionUptake { question: Some(asked.clone()), serves, trial, ..Default::default() }];
+            let analysis = Some(clients.canary_analysis(
+                at,
+                42,
+                asked.trial.as_ref().unwrap(),
+                exposed,
+                neighbours,
+                |other| other == at,
+            ));
+            let versions = vec![VersionUptake {
+                question: Some(asked.clone()),
+                serves,
+                trial: analysis,
+                ..Default::default()
+            }];
             let answer =
                 NodeUptake { boot: *boot, uptime_ms: clients.uptime_ms(), versions, ..Default::default() };
             survey.nodes.push(Node::new(id, region.parse().unwrap(), answer));

@@ -484,13 +484,13 @@ pub(super) fn question(directory: &Directory, at: &EnvironmentRef, rollout: &Rol
     let oldest = rollout.version.saturating_sub(RECENT_VERSIONS);
     let rollbacks = directory.releases(at, oldest..rollout.version);
     let taken_back = rollbacks.filter_map(|it| Some(it.rollback_of?.max(oldest) + 1..it.version));
-    let trial = TrialQuestion {
+    let analysis = TrialQuestion {
         rollout: rollout.version,
         stage: rollout.stage(),
         proof_ms: proof_ms(rollout),
         taken_back: BTreeSet::from_iter(taken_back.flatten()).into_iter().collect(),
     };
-    UptakeQuestion { environment: at.to_string(), version: rollout.newest, trial: Some(trial) }
+    UptakeQuestion { environment: at.to_string(), version: rollout.newest, trial: Some(analysis) }
 }
 
 /// What has happened to a missing client, such as `fell silent 40s ago`.
@@ -509,7 +509,7 @@ pub(super) fn absence_text(absence: &Absence) -> String {
 
 /// The clients of canary keys, and those of them that have the version.
 fn canary_clients(answers: &[NodeCounts<'_>]) -> (u64, u64) {
-    let keys = answered(answers).flat_map(|it| &it.trial).flat_map(|trial| &trial.keys);
+    let keys = answered(answers).flat_map(|it| &it.trial).flat_map(|analysis| &analysis.keys);
     keys.filter(|counts| counts.is_canary).fold((0, 0), |(clients, updated), counts| {
         let present = u64::from(counts.present);
         let objecting = counts.rejected_by.len() as u64 + u64::from(counts.unconfirmed);

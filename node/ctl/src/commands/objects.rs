@@ -8,7 +8,7 @@ mod file;
 mod list;
 mod questions;
 mod ramp;
-mod trial;
+mod try_user;
 
 use clap::{Args, Subcommand};
 use meridian_api::views::is_running;
@@ -51,7 +51,7 @@ pub enum ObjectCommand {
     },
     /// Show what one user gets from a flag, and by which rule
     #[command(after_help = examples!("meridian flag try shop/live checkout id=u-17 country=DE"))]
-    Try(trial::Try),
+    Try(try_user::Try),
     /// Add a flag that is on for some users, or still off for all
     #[command(after_help = examples!("meridian flag create shop/staging checkout --when country=DE --share 10"))]
     Create(create::Create),
@@ -172,7 +172,7 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
     let mut objects = Objects::default();
     let (Named { environment, ids, terms }, change) = match command {
         ObjectCommand::List(list) => return list::run(client, list, output).await,
-        ObjectCommand::Try(asked) => return trial::run(client, asked, output).await,
+        ObjectCommand::Try(asked) => return try_user::run(client, asked, output).await,
         ObjectCommand::Create(create) => return create::run(client, create, output).await,
         ObjectCommand::Ramp(asked) => return Box::pin(ramp::run(client, asked, output)).await,
         ObjectCommand::Copy(copy) => return copy::run(client, copy, output).await,

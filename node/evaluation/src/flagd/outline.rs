@@ -161,7 +161,7 @@ impl Evaluators {
 
 impl Flaw {
     pub(super) fn unreadable(error: impl ToString) -> Self {
-        Self::Unreadable(crate::trial::judge::short(&error.to_string()).into())
+        Self::Unreadable(crate::explain::judge::short(&error.to_string()).into())
     }
 
     pub(super) fn failure(&self) -> Failure {

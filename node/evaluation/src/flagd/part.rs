@@ -1,4 +1,4 @@
-//! A part of a targeting for a trial: what it reads, and for which users providers disagree about it.
+//! A part of a targeting for an explanation: what it reads, and for which users providers disagree about it.
 //!
 //! Providers convert between types in different ways, and that for Node often fails instead. So a part is clear only
 //! if each attribute has the type that its operator expects. It cannot know that for the items of a loop.
@@ -7,13 +7,13 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value, json};
 
+use super::explain::{TARGETING_KEY, Tried};
 use super::operators::{Hashing, PROPERTIES};
 use super::outline::Evaluators;
 use super::rules::Rule;
-use super::trial::{TARGETING_KEY, Tried};
-use crate::trial::Kind;
-use crate::trial::judge::{Fact, Unknown, short};
-use crate::trial::user::{Attributes, User};
+use crate::explain::Kind;
+use crate::explain::judge::{Fact, Unknown, short};
+use crate::explain::user::{Attributes, User};
 
 const FLAG_KEY: &str = "$flagd.flagKey";
 

@@ -13,8 +13,8 @@ use super::outline::{Evaluators, REFERENCE};
 use super::rules::{LOOPS, Rule};
 use super::set::{self, FlagOutline, Listed, PublishedFlag, Set};
 use super::{Failure, User};
+use crate::explain::judge::short;
 use crate::review::{Memo, hash};
-use crate::trial::judge::short;
 use crate::{Budget, Context, Fault, Unreadable};
 
 /// Far more groups or roles than a user has, and a quarter of what fits into a context.

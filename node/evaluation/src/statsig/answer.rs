@@ -15,7 +15,7 @@ use super::user::{User, Visit, Visitor};
 use super::walk::{Evaluated, Exposure, Failure, Walk};
 use crate::Budget;
 use crate::budget::{Meter, text_steps};
-use crate::trial::Surroundings;
+use crate::explain::Surroundings;
 
 /// The JSON of a flag beside its texts, and that of an exposure.
 const FLAG_BYTES: usize = 256;

@@ -10,8 +10,8 @@ use super::operand::{self, Target};
 use super::operator::{self, Operator};
 use super::project::{Names, SpecId};
 use super::user::Field;
+use crate::explain::judge::short;
 use crate::pattern::{Pattern, Source as PatternSource};
-use crate::trial::judge::short;
 
 #[derive(Default, Deserialize)]
 #[serde(rename_all = "camelCase", default)]
@@ -74,7 +74,7 @@ pub(super) enum Source {
 pub(super) enum Check {
     Operator(Operator),
     Listed(String),
-    /// Compiled at its first use, because a review and a trial need few of a project's patterns.
+    /// Compiled at its first use, because a review and an explanation need few of a project's patterns.
     Matches {
         source: PatternSource,
         compiled: OnceLock<Option<Pattern>>,

@@ -1,4 +1,4 @@
-//! Recognizes the comparisons in which the legacy SDKs for Node and Python may differ from Server Core. A trial
+//! Recognizes the comparisons in which the legacy SDKs for Node and Python may differ from Server Core. An explanation
 //! cannot tell there, because it does not know the application's SDK.
 
 use std::collections::HashSet;

@@ -16,7 +16,7 @@ use super::flaw::{self, Flaw};
 use super::name::Name;
 use super::user::Field;
 use crate::Unreadable;
-use crate::trial::judge::short;
+use crate::explain::judge::short;
 
 pub(super) type SpecId = usize;
 pub(super) type ConditionId = usize;

@@ -6,8 +6,8 @@ use super::condition::Test;
 use super::flaw::Flaw;
 use super::project::{Project, SpecId};
 use crate::Unreadable;
+use crate::explain::judge::short;
 use crate::review::Fault;
-use crate::trial::judge::short;
 
 /// A flaw, and where it lies.
 #[derive(Clone, Copy)]

@@ -16,7 +16,7 @@ use super::operand::{self, text};
 use super::project::{ConditionId, Project, Rule, Spec, SpecId};
 use super::user::{Field, UnknownCountry, Visitor};
 use crate::budget::{Exceeded, Meter, text_steps};
-use crate::trial::Surroundings;
+use crate::explain::Surroundings;
 
 /// The stack of a walk, counted as [`crate::guard::with_stack`] does. A level of gates takes under a quarter of an operator.
 pub(super) const STACK_OPERATORS: usize = MAX_DEPTH / 4;
@@ -36,7 +36,7 @@ pub(super) struct Walk<'a> {
     gates: Vec<Option<GateResult<'a>>>,
     /// By [`ConditionId`], for comparisons.
     comparisons: Vec<Option<bool>>,
-    /// Kept for a trial.
+    /// Kept for an explanation.
     pub(super) trace: Option<Vec<Step>>,
 }
 
@@ -416,7 +416,7 @@ impl<'a> Walk<'a> {
     }
 
     fn record(&mut self, step: impl FnOnce() -> Step) {
-        /// A step takes about 64 bytes. A trial of a longer walk cannot tell.
+        /// A step takes about 64 bytes. A longer walk is not explained.
         const MAX_STEPS: usize = 1 << 20;
         match &mut self.trace {
             Some(trace) if trace.len() < MAX_STEPS => trace.push(step()),

@@ -5,8 +5,8 @@ use meridian_flags::json::path::Quoted;
 use unleash_types::client_features::{Constraint, Operator, Strategy};
 
 use super::test::{MAX_VALUES, takes_values};
+use crate::explain::judge::short;
 use crate::pattern::{Source, Unusable};
-use crate::trial::judge::short;
 
 #[derive(Clone, Debug)]
 pub(super) struct Flaw {

@@ -4,11 +4,11 @@ use semver::Version;
 use serde_json::{Value, json};
 
 use super::Engine;
-use super::trial::USER_ID;
+use super::explain::USER_ID;
 use crate::budget::Meter;
-use crate::trial::Kind;
-use crate::trial::judge::{Fact, MAX_PATTERN_BYTES, MAX_PATTERNS, Unknown, short};
-use crate::trial::user::{Attributes, User};
+use crate::explain::Kind;
+use crate::explain::judge::{Fact, MAX_PATTERN_BYTES, MAX_PATTERNS, Unknown, short};
+use crate::explain::user::{Attributes, User};
 
 const CURRENT_TIME: &str = "currentTime";
 

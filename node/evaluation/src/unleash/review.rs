@@ -8,9 +8,9 @@ use meridian_flags::objects::Type;
 use super::audit::{Audit, Effect, Finding};
 use super::document::{self, Document, Needs};
 use super::flaw::Flaw;
+use crate::explain::judge::short;
 use crate::pattern::Unusable;
 use crate::review::Memo;
-use crate::trial::judge::short;
 use crate::{Fault, Unreadable};
 
 #[derive(Default)]

@@ -1,7 +1,7 @@
-//! Engines, reviews and trials, through the public API.
+//! Engines, reviews and explanations, through the public API.
 
 #![allow(clippy::unwrap_used)]
 
 mod engines;
+mod explain;
 mod review;
-mod trial;

@@ -62,7 +62,7 @@ impl Rewording {
             Content::Text(json) => return Ok(json.clone()),
             Content::Rules(flag) => Flag { id: id.to_string(), ..Flag::clone(flag) },
         };
-        // Not random, so that a trial, a dry run, the write and its retry all put the same users into a new rule.
+        // Not random, so that `flag try`, a dry run, the write and its retry all put the same users into a new rule.
         let seed = format!("{id} {}", index.get(id).map(|old| old.digest.to_hex()).unwrap_or_default());
         let is_new_segment = index.get(id).is_none() && flag.kind == Kind::Segment;
         let index = if is_new_segment { index } else { with_segments.unwrap_or(index) };

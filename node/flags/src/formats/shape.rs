@@ -215,9 +215,9 @@ impl Rules {
             if is_checked_for_all || value.kind() == Kind::Null {
                 continue;
             }
-            let mut trial = Findings::new(findings.options, &|_| true);
-            self.check(&field.shape, *value, &Path::Root, &mut trial);
-            if let Some(error) = trial.report().errors().next() {
+            let mut scratch = Findings::new(findings.options, &|_| true);
+            self.check(&field.shape, *value, &Path::Root, &mut scratch);
+            if let Some(error) = scratch.report().errors().next() {
                 let text = format_args!(
                     "the SDK for Go reads this as \"{}\", and can refuse the whole document for it ({}): remove it",
                     field.name, error.message

@@ -21,7 +21,7 @@ use meridian_ratelimit::slots::{Slot, Slots};
 use tokio_util::sync::CancellationToken;
 
 use crate::claimant::{Claimant, Tenant};
-use crate::trial::{self, Bug};
+use crate::fault_injection::{self, Bug};
 
 /// The pending pool keeps one connection in this many.
 const PENDING_SHARE: usize = 32;
@@ -205,7 +205,7 @@ impl Door {
         } else {
             return Ok(());
         };
-        if trial::has(Bug::LobbyGoesInOrderOfArrival) {
+        if fault_injection::has(Bug::LobbyGoesInOrderOfArrival) {
             return Err(shortage);
         }
         let id = *evicted.and_then(|slot| self.pending.get(slot)).ok_or(shortage)?;

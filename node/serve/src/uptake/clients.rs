@@ -489,7 +489,7 @@ impl Clients {
     }
 
     /// What the clients of each key do during a rollout.
-    pub fn trial(
+    pub fn canary_analysis(
         &self,
         at: &EnvironmentRef,
         version: Version,
@@ -498,7 +498,7 @@ impl Clients {
         neighbours: u32,
         has_rollout: impl Fn(&EnvironmentRef) -> bool,
     ) -> TrialCounts {
-        let mut trial = TrialCounts {
+        let mut analysis = TrialCounts {
             rollout: asked.rollout,
             is_exposed: exposed != Exposed::None,
             neighbours_before: neighbours,
@@ -506,11 +506,11 @@ impl Clients {
             ..TrialCounts::default()
         };
         let index = self.index.read();
-        let Some(environment) = index.environments.get(at) else { return trial };
+        let Some(environment) = index.environments.get(at) else { return analysis };
         let period = (asked.rollout, exposed == Exposed::All);
         let mut fixed = environment.neighbours.lock();
         fixed.take_if(|(other, _)| *other != period);
-        trial.neighbours_before = fixed.get_or_insert((period, neighbours)).1;
+        analysis.neighbours_before = fixed.get_or_insert((period, neighbours)).1;
         let mut was_interrupted = None;
         for (id, key) in &environment.keys {
             let mut ledger = key.ledger.lock();
@@ -524,7 +524,7 @@ impl Clients {
             counts.key = *id;
             counts.is_canary = ledger.is_canary;
             let failed = counts.baseline.as_ref().map_or(0, |baseline| baseline.failed);
-            let since = if failed > counts.interrupted { ledger.trial_since() } else { None };
+            let since = if failed > counts.interrupted { ledger.analysis_since() } else { None };
             // No thread may hold two ledgers.
             drop(ledger);
             if since.is_some_and(|since| {
@@ -537,9 +537,9 @@ impl Clients {
             let has_clients = [before, counts.present, counts.awaited, counts.short] != [0; 4];
             if has_clients || counts.is_crowded || counts.has_single_fetches || !counts.rejected_by.is_empty()
             {
-                trial.keys.push(counts);
+                analysis.keys.push(counts);
             }
         }
-        trial
+        analysis
     }
 }

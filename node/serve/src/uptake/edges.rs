@@ -101,10 +101,10 @@ impl Edges {
         }
         self.questions.retain(|_, (at, _)| at.elapsed() < QUESTION_LIFETIME);
         let visible = self.questions.iter().filter(|((environment, _), _)| covers(scope, environment));
-        let questions = visible.map(|((environment, version), (_, trial))| UptakeQuestion {
+        let questions = visible.map(|((environment, version), (_, analysis))| UptakeQuestion {
             environment: environment.clone(),
             version: *version,
-            trial: trial.clone(),
+            trial: analysis.clone(),
         });
         questions.collect()
     }
@@ -112,12 +112,12 @@ impl Edges {
     /// Returns each edge with the answers that it has given to these questions, most recent first.
     pub(super) fn ask(&mut self, questions: &[UptakeQuestion]) -> Vec<NodeUptake> {
         self.questions.retain(|_, (at, _)| at.elapsed() < QUESTION_LIFETIME);
-        for UptakeQuestion { environment, version, trial } in questions {
+        for UptakeQuestion { environment, version, trial: analysis } in questions {
             let question = (environment.clone(), *version);
             if self.questions.len() < MAX_QUESTIONS || self.questions.contains_key(&question) {
-                // A question without the trial must not end the counts for a rollout.
-                let known = self.questions.remove(&question).and_then(|(_, trial)| trial);
-                self.questions.insert(question, (Instant::now(), trial.clone().or(known)));
+                // A question without the analysis must not end the counts for a rollout.
+                let known = self.questions.remove(&question).and_then(|(_, analysis)| analysis);
+                self.questions.insert(question, (Instant::now(), analysis.clone().or(known)));
             }
         }
         let mut edges = self.prune();

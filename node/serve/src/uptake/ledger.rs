@@ -48,7 +48,7 @@ pub(super) struct Ledger {
     pub(super) history: History,
     /// The repeated restarts of pollers. They are apart from the ends, because a node only infers them.
     restarts: History,
-    trial: Option<Box<RolloutCounts>>,
+    analysis: Option<Box<RolloutCounts>>,
     crowded_until: u64,
     has_single_fetches_until: u64,
 }
@@ -198,7 +198,7 @@ impl Ledger {
 
     /// Forgets the counts of any rollout but the running one, and ends that are older than an hour.
     pub(super) fn forget(&mut self, running: Option<Version>, now: u64) {
-        self.trial.take_if(|trial| Some(trial.rollout) != running);
+        self.analysis.take_if(|analysis| Some(analysis.rollout) != running);
         self.departed
             .retain(|it| running.is_some_and(|rollout| it.stream.record.exposure_to(rollout).is_some()));
         self.history.expire(now);
@@ -209,7 +209,7 @@ impl Ledger {
     /// Whether no count needs it.
     pub(super) fn is_idle(&self, now: u64) -> bool {
         let has_clients = !self.streams.is_empty() || !self.pollers.is_empty() || !self.agents.is_empty();
-        !has_clients && self.roster.is_empty(now) && self.trial.is_none()
+        !has_clients && self.roster.is_empty(now) && self.analysis.is_none()
     }
 
     pub(super) fn is_crowded(&self, now: u64) -> bool {
@@ -221,19 +221,19 @@ impl Ledger {
     }
 
     /// When the counts of the running rollout began.
-    pub(super) fn trial_since(&self) -> Option<u64> {
-        Some(self.trial.as_ref()?.since)
+    pub(super) fn analysis_since(&self) -> Option<u64> {
+        Some(self.analysis.as_ref()?.since)
     }
 
     /// A client's exposure, unless a later rollout has begun.
     fn current_exposure(&self, record: &ClientRecord) -> Option<Exposure> {
-        let newest = self.trial.as_ref().map_or(0, |trial| trial.rollout);
+        let newest = self.analysis.as_ref().map_or(0, |analysis| analysis.rollout);
         record.exposure.filter(|exposure| exposure.rollout >= newest)
     }
 
     fn count_restart(&mut self, record: &ClientRecord, now: u64) {
         if let Some(exposure) = self.current_exposure(record) {
-            self.trial(exposure.rollout, None, now).restarts.add(now, now);
+            self.begin_analysis(exposure.rollout, None, now).restarts.add(now, now);
         }
         self.restarts.add(now, record.sent, true);
     }
@@ -248,30 +248,32 @@ impl Ledger {
     fn end(&mut self, record: &ClientRecord, end: End) {
         let is_short = !end.is_cut && !record.is_reconnect && end.heard < record.began + WINDOW_MS;
         if let Some(exposure) = self.current_exposure(record) {
-            let trial = self.trial(exposure.rollout, None, end.noticed);
+            let analysis = self.begin_analysis(exposure.rollout, None, end.noticed);
             if exposure.was_there {
-                trial.ended_ages_s.push((age_ms(record, exposure) / 1_000) as u16);
-                trial.failed +=
+                analysis.ended_ages_s.push((age_ms(record, exposure) / 1_000) as u16);
+                analysis.failed +=
                     u32::from(!end.is_cut && (end.has_hung || end.heard <= exposure.at + SUDDEN_MS));
             } else if is_short {
-                trial.short.add(record.began, end.noticed);
+                analysis.short.add(record.began, end.noticed);
             }
-        } else if let Some(trial) = &mut self.trial
-            && trial.control.is_some()
+        } else if let Some(analysis) = &mut self.analysis
+            && analysis.control.is_some()
             && is_short
-            && record.began >= trial.since
+            && record.began >= analysis.since
         {
-            trial.short.add(record.began, end.noticed);
+            analysis.short.add(record.began, end.noticed);
         }
         self.history.add(end.noticed, record.sent, is_short);
     }
 
-    /// Begins the trial if it is new. A control group begins anew with each stage.
-    fn trial(&mut self, rollout: Version, control: Option<Control>, now: u64) -> &mut RolloutCounts {
+    /// Begins the canary analysis if it is new. A control group begins anew with each stage.
+    fn begin_analysis(&mut self, rollout: Version, control: Option<Control>, now: u64) -> &mut RolloutCounts {
         // A late question must not erase what has happened since it was asked.
         let is_over = |old: &Control| control.as_ref().is_none_or(|new| new.stage > old.stage);
-        self.trial.take_if(|trial| trial.rollout != rollout || trial.control.as_ref().is_some_and(is_over));
-        self.trial.get_or_insert_with(|| {
+        self.analysis.take_if(|analysis| {
+            analysis.rollout != rollout || analysis.control.as_ref().is_some_and(is_over)
+        });
+        self.analysis.get_or_insert_with(|| {
             Box::new(RolloutCounts {
                 rollout,
                 control,
@@ -294,13 +296,14 @@ impl Ledger {
     pub(super) fn count_control(&mut self, asked: &TrialQuestion, now: u64) -> KeyCounts {
         let streams = self.streams.values().filter(|(_, stream)| stream.lock().rejected.is_none());
         let present = (streams.count() + self.present_pollers().count()) as u32;
-        let trial = self.trial(asked.rollout, Some(Control { stage: asked.stage, before: present }), now);
-        let before = trial.control.as_ref().map_or(present, |control| control.before);
+        let analysis =
+            self.begin_analysis(asked.rollout, Some(Control { stage: asked.stage, before: present }), now);
+        let before = analysis.control.as_ref().map_or(present, |control| control.before);
         KeyCounts {
             baseline: Some(Baseline { before, ..Baseline::default() }),
             present,
-            short: trial.short.recent(now),
-            rounds: trial.short.rounds(now),
+            short: analysis.short.recent(now),
+            rounds: analysis.short.rounds(now),
             ..KeyCounts::default()
         }
     }
@@ -308,27 +311,27 @@ impl Ledger {
     /// The counts of a key whose clients get the new version.
     pub(super) fn count_exposed(&mut self, version: Version, asked: &TrialQuestion, now: u64) -> KeyCounts {
         let first_seen = self.since;
-        let trial = self.trial(asked.rollout, None, now);
-        let watched = first_seen..trial.since;
+        let analysis = self.begin_analysis(asked.rollout, None, now);
+        let watched = first_seen..analysis.since;
         // A later reconnect has another cause, such as the age of a stream.
         let has_come_back = |record: &ClientRecord, exposure: Exposure| {
             record.is_reconnect && !exposure.was_there && record.began < watched.end + WINDOW_MS
         };
-        let is_restarting = now < trial.restarts.last_end() + asked.proof_ms;
-        let restarts_before = trial.restarts_before.baseline(&watched, &asked.taken_back).short;
-        let mut baseline = trial.history.baseline(&watched, &asked.taken_back);
-        baseline.failed = trial.failed;
+        let is_restarting = now < analysis.restarts.last_end() + asked.proof_ms;
+        let restarts_before = analysis.restarts_before.baseline(&watched, &asked.taken_back).short;
+        let mut baseline = analysis.history.baseline(&watched, &asked.taken_back);
+        baseline.failed = analysis.failed;
         let mut was_there = |age_ms: u64| {
             baseline.before += 1;
             baseline.established += u32::from(age_ms >= asked.proof_ms.min(ESTABLISHED_MS));
             baseline.steady += u32::from(age_ms >= asked.proof_ms);
         };
-        trial.ended_ages_s.iter().for_each(|age_s| was_there(u64::from(*age_s) * 1_000));
+        analysis.ended_ages_s.iter().for_each(|age_s| was_there(u64::from(*age_s) * 1_000));
         let mut counts = KeyCounts {
             is_exposed: true,
-            short: trial.short.recent(now),
-            rounds: trial.short.rounds(now),
-            restarts: if is_restarting { trial.restarts.recent(now) } else { 0 },
+            short: analysis.short.recent(now),
+            rounds: analysis.short.rounds(now),
+            restarts: if is_restarting { analysis.restarts.recent(now) } else { 0 },
             worst_restarts: restarts_before.into_iter().max().unwrap_or(0),
             is_crowded: self.is_crowded(now),
             has_single_fetches: now < self.has_single_fetches_until,

@@ -58,7 +58,7 @@ impl Node {
     fn count_for(&self, rollout: Version, taken_back: Vec<Version>) -> KeyCounts {
         let asked = TrialQuestion { rollout, stage: 1, proof_ms: 60_000, taken_back };
         self.0
-            .trial(&parse(SHOP).unwrap(), rollout, &asked, Exposed::All, 0, |_| true)
+            .canary_analysis(&parse(SHOP).unwrap(), rollout, &asked, Exposed::All, 0, |_| true)
             .keys
             .pop()
             .unwrap_or_default()

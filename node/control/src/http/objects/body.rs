@@ -1,5 +1,5 @@
-//! The bodies of a change and of a trial. The texts of objects stay unparsed, so that numbers and the order of members
-//! stay.
+//! The request bodies that change flags and try a user. The texts of objects stay unparsed, so that numbers and the
+//! order of members stay.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -76,7 +76,7 @@ pub(super) fn write(bytes: &[u8]) -> serde_json::Result<WriteRequest> {
     Ok(request)
 }
 
-pub(super) fn trial(bytes: &[u8]) -> serde_json::Result<TryUserRequest> {
+pub(super) fn try_user(bytes: &[u8]) -> serde_json::Result<TryUserRequest> {
     let mut body: TrialBody = serde_json::from_slice(bytes)?;
     let mut request = TryUserRequest::default();
     request.changes = Some(body.changes.take_objects()?);

@@ -68,7 +68,7 @@ impl Case {
         self.survey.nodes[node].versions.entry((SHOP.to_owned(), self.rollout.newest)).or_default()
     }
 
-    fn trial(&mut self, node: usize) -> &mut TrialCounts {
+    fn analysis(&mut self, node: usize) -> &mut TrialCounts {
         self.counts(node).trial.as_mut().unwrap()
     }
 
@@ -77,7 +77,7 @@ impl Case {
         let failed = before.saturating_sub(settled);
         let baseline =
             Some(Baseline { before, established: before, steady: before, failed, ..Default::default() });
-        let keys = &mut self.trial(node).keys;
+        let keys = &mut self.analysis(node).keys;
         *keys = vec![KeyCounts {
             key: 7 << 32,
             is_exposed: true,
@@ -96,7 +96,7 @@ impl Case {
 
     fn restart(&mut self, node: usize) {
         (self.survey.nodes[node].boot, self.survey.nodes[node].uptime_ms) = (2, 1_000);
-        self.trial(node).keys.clear();
+        self.analysis(node).keys.clear();
     }
 
     fn policy(&mut self) -> &mut Policy {
@@ -242,9 +242,9 @@ fn baseline_outlives_node_and_lost_one_is_never_good() {
 fn truncated_answer_holds() {
     let mut case = Case::new();
     case.clients(0, 1, 1);
-    case.trial(0).is_truncated = true;
+    case.analysis(0).is_truncated = true;
     case.expect("hold node 0 in canary has more keys");
-    case.trial(0).is_truncated = false;
+    case.analysis(0).is_truncated = false;
     case.expect("advance good: 1 of 1 clients lived with version 42 for 10 s");
 }
 

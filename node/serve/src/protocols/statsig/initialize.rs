@@ -12,8 +12,8 @@ use axum::http::{HeaderValue, StatusCode};
 use axum::response::{IntoResponse as _, Response};
 use foldhash::quality::FixedState;
 use meridian_evaluation::Unreadable;
+use meridian_evaluation::explain::Surroundings;
 use meridian_evaluation::statsig::{Engine, Question, User, Visit};
-use meridian_evaluation::trial::Surroundings;
 use meridian_model::Format;
 use meridian_ratelimit::request::Purpose;
 

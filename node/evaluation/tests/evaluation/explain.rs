@@ -1,11 +1,13 @@
-//! What a trial says, and where it says that it cannot tell. `node/tests/sdk/agreement.py` compares it with real SDKs.
+//! What an explanation says, and where it says that it cannot tell. `node/tests/sdk/agreement.py` compares it with real SDKs.
 
-use meridian_evaluation::trial::{Applies, Kind, Outcome, Surroundings, Trial, TrialError, try_user};
+use meridian_evaluation::explain::{
+    Applies, ExplainError, Explanation, Kind, Outcome, Surroundings, try_user,
+};
 use meridian_flags::formats;
 use meridian_model::Format;
 use serde_json::{Map, Value, json};
 
-fn attempt(format: Format, document: &Value, id: &str, user: &Value) -> Result<Trial, TrialError> {
+fn attempt(format: Format, document: &Value, id: &str, user: &Value) -> Result<Explanation, ExplainError> {
     let index = formats::index(format, document.to_string().into()).unwrap();
     // The entry is that of the id `ann`.
     let id_list = |name: &str, entry: &str| (name == "testers").then_some(entry == "SZFeDX1L");
@@ -15,20 +17,20 @@ fn attempt(format: Format, document: &Value, id: &str, user: &Value) -> Result<T
 
 /// `expected` is what the user gets, or a part of the reason why a node cannot tell.
 #[track_caller]
-fn assert_gets(trial: &Trial, expected: &str) {
-    let is_unclear = trial.outcome == Outcome::CannotTell && expected.len() > "off".len();
+fn assert_gets(explanation: &Explanation, expected: &str) {
+    let is_unclear = explanation.outcome == Outcome::CannotTell && expected.len() > "off".len();
     assert!(
-        trial.gets == expected || is_unclear && trial.because.contains(expected),
-        "not {expected}: {trial}"
+        explanation.gets == expected || is_unclear && explanation.because.contains(expected),
+        "not {expected}: {explanation}"
     );
 }
 
-fn results(trial: &Trial) -> Vec<Applies> {
-    trial.rules.iter().map(|rule| rule.result).collect()
+fn results(explanation: &Explanation) -> Vec<Applies> {
+    explanation.rules.iter().map(|rule| rule.result).collect()
 }
 
-fn attributes(trial: &Trial) -> Vec<(&str, Kind)> {
-    trial.attributes.iter().map(|it| (&*it.name, it.kind)).collect()
+fn attributes(explanation: &Explanation) -> Vec<(&str, Kind)> {
+    explanation.attributes.iter().map(|it| (&*it.name, it.kind)).collect()
 }
 
 fn rule(conditions: &[&str], share: f64) -> Value {
@@ -63,7 +65,7 @@ fn shop() -> Value {
 }
 
 #[test]
-fn trial_finds_an_attribute_in_each_spelling_that_the_engine_finds() {
+fn explanation_finds_an_attribute_in_each_spelling_that_the_engine_finds() {
     let company = json!({"type": "unit_id", "idType": "companyID", "operator": "any", "targetValue": ["7"]});
     let plan = |field| condition("user_field", field, "any", json!(["pro"]));
     for (condition, user, expected, unread) in [
@@ -78,16 +80,16 @@ fn trial_finds_an_attribute_in_each_spelling_that_the_engine_finds() {
     ] {
         let project =
             json!({"feature_gates": {"g": gate(&[rule(&["c"], 100.0)])}, "condition_map": {"c": condition}});
-        let trial = attempt(Format::Statsig, &project, "gate/g", &user).unwrap();
-        assert_gets(&trial, expected);
-        assert_eq!((trial.attributes.len(), trial.unread.len()), (1, unread), "{trial}");
+        let explanation = attempt(Format::Statsig, &project, "gate/g", &user).unwrap();
+        assert_gets(&explanation, expected);
+        assert_eq!((explanation.attributes.len(), explanation.unread.len()), (1, unread), "{explanation}");
     }
 }
 
 #[test]
-fn trial_explains_each_rule_and_names_what_no_rule_reads() {
+fn explanation_covers_each_rule_and_names_what_no_rule_reads() {
     let user = json!({"id": "u-17", "country": "de", "ip": "192.0.2.1", "email": "", "contry": "DE"});
-    let trial = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap();
+    let explanation = attempt(Format::Statsig, &shop(), "gate/checkout", &user).unwrap();
     let expected = "\
 This user gets off, because this user is outside of the percentage of rule 2.
   1  If the user is in segment staff, the user gets on.
@@ -98,9 +100,9 @@ This user gets off, because this user is outside of the percentage of rule 2.
      not reached: an earlier rule decides
 No rule reads contry. The rules read userID, age, country, email.
 ";
-    assert_eq!(trial.to_string(), expected);
-    assert_eq!((trial.value.as_ref(), trial.rule), (Some(&json!(false)), Some(2)));
-    assert_eq!(serde_json::from_value::<Trial>(json!(trial)).unwrap(), trial);
+    assert_eq!(explanation.to_string(), expected);
+    assert_eq!((explanation.value.as_ref(), explanation.rule), (Some(&json!(false)), Some(2)));
+    assert_eq!(serde_json::from_value::<Explanation>(json!(explanation)).unwrap(), explanation);
 }
 
 #[test]
@@ -147,9 +149,9 @@ fn statsig_gate_that_is_off_keeps_only_its_holdouts() {
     let mut document = shop();
     document["feature_gates"]["checkout"]["enabled"] = false.into();
     let user = json!({"email": "ann@shop.example"});
-    let trial = attempt(Format::Statsig, &document, "gate/checkout", &user).unwrap();
-    assert_eq!((&*trial.gets, &*trial.because), ("off", "it is switched off"));
-    assert_eq!(results(&trial), [Applies::NotReached; 3]);
+    let explanation = attempt(Format::Statsig, &document, "gate/checkout", &user).unwrap();
+    assert_eq!((&*explanation.gets, &*explanation.because), ("off", "it is switched off"));
+    assert_eq!(results(&explanation), [Applies::NotReached; 3]);
     document["feature_gates"]["segment:staff"]["entity"] = "holdout".into();
     assert_eq!(attempt(Format::Statsig, &document, "gate/checkout", &user).unwrap().rule, Some(1));
 }
@@ -183,12 +185,12 @@ fn flagd_reads_typed_texts_and_follows_evaluators() {
     let adult = json!({"and": [{"===": [{"var": "app.beta"}, true]}, {"in": [{"var": "age"}, [18, 19]]}]});
     let mut document = flag_set(json!({"if": [{"$ref": "staff"}, "off", adult, "on"]}));
     let user = json!({"app.beta": "true", "age": "18"});
-    let trial = attempt(Format::Flagd, &document, "flag/f", &user).unwrap();
-    assert_eq!((&*trial.gets, trial.rule), ("on", Some(2)));
-    assert_eq!(trial.rules[0].because, "the user is not in segment staff");
-    assert_eq!(trial.rules[1].because, "app.beta is true; age is 18");
+    let explanation = attempt(Format::Flagd, &document, "flag/f", &user).unwrap();
+    assert_eq!((&*explanation.gets, explanation.rule), ("on", Some(2)));
+    assert_eq!(explanation.rules[0].because, "the user is not in segment staff");
+    assert_eq!(explanation.rules[1].because, "app.beta is true; age is 18");
     assert_eq!(
-        attributes(&trial),
+        attributes(&explanation),
         [("age", Kind::Number), ("app.beta", Kind::Boolean), ("email", Kind::Text)]
     );
     let staff = attempt(Format::Flagd, &document, "evaluator/staff", &json!({"email": "a@shop.example"}));
@@ -196,8 +198,8 @@ fn flagd_reads_typed_texts_and_follows_evaluators() {
 
     let targeting = &mut document["flags"]["f"]["targeting"];
     *targeting = json!({"if": [true, "off", targeting]});
-    let trial = attempt(Format::Flagd, &document, "flag/f", &user).unwrap();
-    assert_eq!((&*trial.gets, &*trial.because), ("off", "it is forced to one value"));
+    let explanation = attempt(Format::Flagd, &document, "flag/f", &user).unwrap();
+    assert_eq!((&*explanation.gets, &*explanation.because), ("off", "it is forced to one value"));
     document["flags"]["f"]["state"] = "DISABLED".into();
     assert_eq!(attempt(Format::Flagd, &document, "flag/f", &user).unwrap().outcome, Outcome::CodeDefault);
 }
@@ -216,14 +218,17 @@ fn flagd_share_is_unclear_only_where_the_two_hashes_differ() {
         assert_eq!(results(&text), [if text.gets == "on" { Applies::Yes } else { Applies::OutsideShare }]);
         unclear += usize::from(text.gets != cbor.gets);
         let expected = if text.gets == cbor.gets { &text.gets } else { "metadata.fractionalHash" };
-        let trial = attempt(Format::Flagd, &open, "flag/f", &user).unwrap();
-        assert_gets(&trial, expected);
-        let both = Vec::from_iter(trial.alternatives.iter().map(|it| (&*it.fractional_hash, &it.gets)));
+        let explanation = attempt(Format::Flagd, &open, "flag/f", &user).unwrap();
+        assert_gets(&explanation, expected);
+        let both = Vec::from_iter(explanation.alternatives.iter().map(|it| (&*it.fractional_hash, &it.gets)));
         if text.gets == cbor.gets {
-            assert!(both.is_empty(), "{trial}");
+            assert!(both.is_empty(), "{explanation}");
         } else {
             assert_eq!(both, [("text", &text.gets), ("cbor", &cbor.gets)]);
-            assert!(trial.to_string().contains(&format!("In Node: {}, because", text.gets)), "{trial}");
+            assert!(
+                explanation.to_string().contains(&format!("In Node: {}, because", text.gets)),
+                "{explanation}"
+            );
         }
     }
     assert!((10..30).contains(&unclear), "{unclear}");
@@ -268,15 +273,21 @@ fn unleash_passes_users_on_to_the_next_strategy() {
     let staff = json!({"name": "default", "segments": [7]});
     let mut document = features(json!([rollout("1", "default"), staff, {"name": "custom"}]));
     let user = json!({"id": "ann", "email": "ann@shop.example"});
-    let trial = attempt(Format::Unleash, &document, "feature/f", &user).unwrap();
-    assert_eq!((&*trial.gets, trial.rule), ("on", Some(2)));
-    assert_eq!(results(&trial), [Applies::OutsideShare, Applies::Yes, Applies::NotReached]);
-    assert_eq!(attributes(&trial), [("sessionId", Kind::Id), ("userId", Kind::Id), ("email", Kind::Text)]);
+    let explanation = attempt(Format::Unleash, &document, "feature/f", &user).unwrap();
+    assert_eq!((&*explanation.gets, explanation.rule), ("on", Some(2)));
+    assert_eq!(results(&explanation), [Applies::OutsideShare, Applies::Yes, Applies::NotReached]);
+    assert_eq!(
+        attributes(&explanation),
+        [("sessionId", Kind::Id), ("userId", Kind::Id), ("email", Kind::Text)]
+    );
     assert_gets(&attempt(Format::Unleash, &document, "segment/7", &user).unwrap(), "on");
 
     document["features"][0]["dependencies"] = json!([{"feature": "parent"}]);
-    let trial = attempt(Format::Unleash, &document, "feature/f", &user).unwrap();
-    assert_eq!((&*trial.gets, &*trial.because), ("off", "its parent parent is off for this user"));
+    let explanation = attempt(Format::Unleash, &document, "feature/f", &user).unwrap();
+    assert_eq!(
+        (&*explanation.gets, &*explanation.because),
+        ("off", "its parent parent is off for this user")
+    );
 }
 
 #[test]

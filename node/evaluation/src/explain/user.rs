@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::Value;
 
 use super::judge::short;
-use super::{Attribute, Kind, TrialError};
+use super::{Attribute, ExplainError, Kind};
 use crate::Context;
 
 /// Each value of a rule is compared with an attribute, so their sizes multiply.
@@ -60,16 +60,16 @@ impl Attributes {
 }
 
 impl User {
-    pub(super) fn new(given: &Context, id_attribute: &str, read: &Attributes) -> Result<Self, TrialError> {
+    pub(super) fn new(given: &Context, id_attribute: &str, read: &Attributes) -> Result<Self, ExplainError> {
         if given.len() > MAX_ATTRIBUTES {
-            return Err(TrialError::User(format!("give at most {MAX_ATTRIBUTES} attributes")));
+            return Err(ExplainError::User(format!("give at most {MAX_ATTRIBUTES} attributes")));
         }
         let mut user = Self { values: Context::new(), unread: Vec::new() };
         for (name, value) in given.iter().filter(|(_, value)| !value.is_null() && *value != "") {
             let value_bytes = value.as_str().map_or_else(|| value.to_string().len(), str::len);
             if name.len() + value_bytes > MAX_ATTRIBUTE_BYTES {
                 let name = short(name);
-                return Err(TrialError::User(format!("shorten {name} to {MAX_ATTRIBUTE_BYTES} bytes")));
+                return Err(ExplainError::User(format!("shorten {name} to {MAX_ATTRIBUTE_BYTES} bytes")));
             }
             let is_part_read = || {
                 let parts = format!("{name}.");

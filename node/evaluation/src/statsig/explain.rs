@@ -1,6 +1,6 @@
 //! Puts the trace of a walk into words, for `flag try`.
 //!
-//! A trial cannot tell as soon as the user reaches a condition about which Statsig's SDKs disagree.
+//! The outcome is unknown as soon as the user reaches a condition about which Statsig's SDKs disagree.
 
 use std::collections::HashMap;
 
@@ -17,9 +17,9 @@ use super::user::{Field, MEMBERS, USER_ID, User, Visit, Visitor};
 use super::walk::{Evaluated, Failure, Step, Verdict, Walk};
 use crate::Unreadable;
 use crate::budget::Meter;
-use crate::trial::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
-use crate::trial::user::{Attributes, User as Given};
-use crate::trial::{Kind, Surroundings};
+use crate::explain::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
+use crate::explain::user::{Attributes, User as Given};
+use crate::explain::{Kind, Surroundings};
 
 pub(crate) struct Subject {
     project: Project,

@@ -1,6 +1,6 @@
 //! Tries a user on a feature or a segment.
 //!
-//! Yggdrasil does not tell which strategy passes, so a trial walks the strategies as the SDK for Node does, and asks
+//! Yggdrasil does not tell which strategy passes, so an explanation walks the strategies as the SDK for Node does, and asks
 //! Yggdrasil about each constraint. It cannot tell where the walk and Yggdrasil's own answer differ.
 
 use std::collections::BTreeMap;
@@ -13,15 +13,15 @@ use unleash_yggdrasil::strategy_parsing::normalized_hash;
 use super::Engine;
 use super::probes::{Probe, Probes, items, text};
 use crate::budget::Meter;
-use crate::trial::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
-use crate::trial::user::{Attributes, User};
-use crate::trial::{Applies, Kind, Surroundings};
+use crate::explain::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
+use crate::explain::user::{Attributes, User};
+use crate::explain::{Applies, Kind, Surroundings};
 use crate::{Review, Unreadable};
 
 pub(super) const USER_ID: &str = "userId";
 const SESSION_ID: &str = "sessionId";
 
-/// A trial walks a parent anew for each dependency. Unleash allows one.
+/// An explanation walks a parent anew for each dependency. Unleash allows one.
 const MAX_DEPENDENCIES: usize = 16;
 
 /// A feature with its parents and their segments. A segment is tried as a feature with only its constraints.

@@ -45,7 +45,7 @@ pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(
     let (project, environment) = asked.environment.parts();
     let mut listing = DescribeObjectsRequest::default();
     listing.base = Some(ListObjectsRequest { project, environment, limit: 1, ..Default::default() });
-    // An environment without a release has no list, but a trial of changes works there.
+    // An environment without a release has no list, but changes can be tried there.
     if let Ok(listed) = client.describe_objects(listing).await {
         super::note_rollout(listed.rollout, output);
     }

@@ -10,9 +10,9 @@ use super::part::{Part, Scope};
 use super::set::{self, PublishedFlag, Set};
 use super::{Failure, Flag, Reason};
 use crate::budget::Meter;
-use crate::trial::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
-use crate::trial::user::{Attributes, User};
-use crate::trial::{Alternative, Applies, Surroundings};
+use crate::explain::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
+use crate::explain::user::{Attributes, User};
+use crate::explain::{Alternative, Applies, Surroundings};
 use crate::{MAX_ENGINE_BYTES, Unreadable};
 
 pub(super) const TARGETING_KEY: &str = "targetingKey";

@@ -20,11 +20,12 @@ pub struct Tried {
 
 impl From<TryUserResponse> for Tried {
     fn from(response: TryUserResponse) -> Self {
-        let trials = [response.published, response.changed].map(Option::unwrap_or_default);
-        let [published, changed] = trials.each_ref().map(|trial| super::parsed(&trial.json));
+        let explanations = [response.published, response.changed].map(Option::unwrap_or_default);
+        let [published, changed] =
+            explanations.each_ref().map(|explanation| super::parsed(&explanation.json));
         Self {
             has_changes: false,
-            texts: trials.map(|Trial { text, .. }| text),
+            texts: explanations.map(|Trial { text, .. }| text),
             version: response.version,
             published,
             changed,

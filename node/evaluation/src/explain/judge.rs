@@ -1,4 +1,4 @@
-//! What each format tells a trial, in words that all formats share.
+//! What each format contributes to an explanation, in words that all formats share.
 
 use serde_json::Value;
 
@@ -7,7 +7,7 @@ use super::{Alternative, Applies, Surroundings};
 use crate::Unreadable;
 use crate::budget::{Exceeded, Meter};
 
-/// Bounds the patterns of one trial, because each can take milliseconds to compile.
+/// Bounds the patterns of one explanation, because each can take milliseconds to compile.
 pub(crate) const MAX_PATTERNS: usize = 64;
 
 /// Bounds the time that reading one pattern takes.

@@ -1,6 +1,6 @@
 //! Lets a generated test run a real node with little room, or with a planted bug that the test must notice.
 //!
-//! A trial holds for one thread. A build without debug assertions ignores it.
+//! The faults apply to one thread. A build without debug assertions ignores them.
 
 use std::cell::Cell;
 

@@ -1,4 +1,4 @@
-//! Gives `node/tests/sdk/projects.py` the model of rules and trials, without an HTTP request for each user.
+//! Gives `node/tests/sdk/projects.py` the model of rules and their explanations, without an HTTP request for each user.
 //!
 //! It reads one [`Job`] from stdin, and prints its result as JSON.
 
@@ -8,7 +8,7 @@ use std::io::{Write as _, stdin, stdout};
 use std::time::UNIX_EPOCH;
 
 use meridian_evaluation::Context;
-use meridian_evaluation::trial::{Outcome, Subject, Surroundings};
+use meridian_evaluation::explain::{Outcome, Subject, Surroundings};
 use meridian_flags::edits::{Change, edit};
 use meridian_flags::objects::Index;
 use meridian_flags::rule_model::{Flag, State, Test};
@@ -28,7 +28,7 @@ enum Job {
         format: String,
         flags: Vec<Flag>,
     },
-    /// Gives the rules and the trials of each object.
+    /// Gives the rules and the explanations of each object.
     Try {
         format: String,
         document: String,
@@ -83,13 +83,13 @@ fn try_users(
         id_list: &|name, entry| Some(id_lists.get(name)?.contains(entry)),
     };
     let subject = Subject::new(index, id)?;
-    let mut trials = Vec::new();
+    let mut explanations = Vec::new();
     for user in users {
-        let trial = subject.try_user(user, &surroundings)?;
-        trials.push(match trial.outcome {
-            Outcome::CannotTell => trial.because.into(),
-            _ => json!([trial.value, trial.variant, trial.rule, trial.because]),
+        let explanation = subject.try_user(user, &surroundings)?;
+        explanations.push(match explanation.outcome {
+            Outcome::CannotTell => explanation.because.into(),
+            _ => json!([explanation.value, explanation.variant, explanation.rule, explanation.because]),
         });
     }
-    Ok(Value::from_iter([("flag", json!(rules::read(index, id))), ("trials", trials.into())]))
+    Ok(Value::from_iter([("flag", json!(rules::read(index, id))), ("trials", explanations.into())]))
 }

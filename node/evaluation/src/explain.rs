@@ -1,6 +1,6 @@
 //! Says what one user gets from one flag, and why.
 //!
-//! The rules are those of [`meridian_flags::rules`], in their order. A trial never guesses: where the result depends
+//! The rules are those of [`meridian_flags::rules`], in their order. An explanation never guesses: where the result depends
 //! on the application, on chance or on the choice of an SDK, its outcome is [`Outcome::CannotTell`].
 
 use std::fmt;
@@ -30,7 +30,7 @@ pub fn try_user(
     id: &str,
     user: &Context,
     surroundings: &Surroundings<'_>,
-) -> Result<Trial, TrialError> {
+) -> Result<Explanation, ExplainError> {
     Subject::new(index, id)?.try_user(user, surroundings)
 }
 
@@ -51,7 +51,7 @@ pub struct Subject {
 
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct Trial {
+pub struct Explanation {
     pub id: String,
     pub outcome: Outcome,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -152,7 +152,7 @@ pub enum Kind {
 
 #[derive(Debug, thiserror::Error)]
 #[non_exhaustive]
-pub enum TrialError {
+pub enum ExplainError {
     #[error("{} does not exist", Shown(.0))]
     NotFound(String),
     #[error("{} has no rules that a node can try: name a flag or a segment", Shown(.0))]
@@ -174,18 +174,18 @@ impl Surroundings<'_> {
 }
 
 impl Subject {
-    pub fn new(index: &Index, id: &str) -> Result<Self, TrialError> {
-        let object = index.get(id).ok_or_else(|| TrialError::NotFound(id.to_owned()))?;
-        let has_no_rules = || TrialError::NotEvaluated(id.to_owned());
+    pub fn new(index: &Index, id: &str) -> Result<Self, ExplainError> {
+        let object = index.get(id).ok_or_else(|| ExplainError::NotFound(id.to_owned()))?;
+        let has_no_rules = || ExplainError::NotEvaluated(id.to_owned());
         let flag = rules::read(index, id).ok_or_else(has_no_rules)?;
         let mut attributes = Attributes::default();
-        let judge = with_stack(COMPILING_OPERATORS, || -> Result<Box<dyn Judge>, TrialError> {
+        let judge = with_stack(COMPILING_OPERATORS, || -> Result<Box<dyn Judge>, ExplainError> {
             Ok(match Engine::of(index.format()).ok_or_else(has_no_rules)? {
                 Engine::Statsig => {
-                    Box::new(statsig::trial::Subject::new(index, object, &flag, &mut attributes)?)
+                    Box::new(statsig::explain::Subject::new(index, object, &flag, &mut attributes)?)
                 }
-                Engine::Flagd => Box::new(flagd::trial::Chain::new(index, object, &flag, &mut attributes)?),
-                Engine::Unleash => match unleash::trial::Family::new(index, object, &mut attributes) {
+                Engine::Flagd => Box::new(flagd::explain::Chain::new(index, object, &flag, &mut attributes)?),
+                Engine::Unleash => match unleash::explain::Family::new(index, object, &mut attributes) {
                     Ok(family) => Box::new(family),
                     Err(unknown) => Box::new(unknown),
                 },
@@ -194,9 +194,13 @@ impl Subject {
         Ok(Self { flag, attributes, judge })
     }
 
-    /// The attributes have the names of [`Trial::attributes`], and `id` stands for the user's id in every format. An
+    /// The attributes have the names of [`Explanation::attributes`], and `id` stands for the user's id in every format. An
     /// empty attribute counts as not given.
-    pub fn try_user(&self, user: &Context, surroundings: &Surroundings<'_>) -> Result<Trial, TrialError> {
+    pub fn try_user(
+        &self,
+        user: &Context,
+        surroundings: &Surroundings<'_>,
+    ) -> Result<Explanation, ExplainError> {
         let user = User::new(user, self.judge.id_attribute(), &self.attributes)?;
         let mut outcomes = Vec::new();
         let mut alternatives = Vec::new();
@@ -227,7 +231,7 @@ impl Subject {
             missing_id: verdict.missing_id,
         });
         let (outcome, answer) = conclude(answer);
-        Ok(Trial {
+        Ok(Explanation {
             id: self.flag.id.to_string(),
             outcome,
             gets: gets(outcome, &answer),
@@ -279,7 +283,7 @@ fn gets(outcome: Outcome, answer: &Resolution) -> String {
     }
 }
 
-impl fmt::Display for Trial {
+impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.outcome {
             Outcome::CannotTell if !self.alternatives.is_empty() => {

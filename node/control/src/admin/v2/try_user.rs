@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_evaluation::trial::{self, Surroundings};
+use meridian_evaluation::explain::{self, Surroundings};
 use meridian_flags::{edits, formats, objects};
 use meridian_proto::admin_v2::{Trial, TryUserRequest, TryUserResponse};
 use meridian_serve::grpc::lookup;
@@ -63,7 +63,7 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
         let surroundings = Surroundings { now_ms: meridian_serve::now_ms(), id_list: &id_list };
         let [published, changed] = documents.map(|index| {
             let index = index.filter(|index| index.get(&id).is_some());
-            let tried = index.map(|index| trial::try_user(index, &id, &user, &surroundings).map(message));
+            let tried = index.map(|index| explain::try_user(index, &id, &user, &surroundings).map(message));
             tried.transpose().map_err(|error| QuestionError::Invalid(error.to_string()))
         });
         Ok([published?, changed?])
@@ -72,7 +72,7 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
     Ok(response)
 }
 
-fn message(tried: trial::Trial) -> Trial {
+fn message(tried: explain::Explanation) -> Trial {
     let mut message = Trial::default();
     message.text = tried.to_string();
     message.json = serde_json::to_vec(&tried).unwrap_or_default().into();

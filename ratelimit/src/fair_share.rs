@@ -29,7 +29,7 @@ const REFUSED_FOR: Duration = Duration::from_secs(1);
 /// The credit of a client that is being refused counts this much, so that new loops fall behind at once.
 const IMPATIENT: f64 = 0.25;
 
-/// What a public key above its share loses, in allowances. It is more than the credit of a new visitor.
+/// What a public key above its share loses, in allowances. It is more than the credit of a new client.
 const YIELDED: f64 = 1.25;
 
 /// A tenant is forgotten after one or two generations without a request. It then counts as light.

@@ -1,4 +1,4 @@
-//! What a visitor says of a user.
+//! What a client-side SDK says of a user.
 
 use std::fmt::Write as _;
 

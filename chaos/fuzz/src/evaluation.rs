@@ -1,4 +1,4 @@
-//! Rules and contexts: a publisher's rule meets a visitor's context.
+//! Rules and contexts: a publisher's rule meets an untrusted context.
 //!
 //! An input that begins with `{` is a document and a context, on a line each. Any other input is a series of choices
 //! from which a generator makes both, because changed bytes seldom give a valid rule.

@@ -6,8 +6,8 @@
 //! | module | source of the bytes |
 //! |---|---|
 //! | [`documents`] | publishers |
-//! | [`evaluation`] | publishers, and visitors with a public key |
-//! | [`context`] | visitors with a public key |
+//! | [`evaluation`] | publishers, and anyone with a public key |
+//! | [`context`] | anyone with a public key |
 //! | [`config`] | operators |
 //! | [`state`] | the log and snapshots |
 //! | [`wire`] | peers, readers, and SDKs that send events |

@@ -1,6 +1,6 @@
-//! Reads the JSON in which a visitor describes a user, for all protocols.
+//! Reads the JSON in which a client-side SDK describes a user, for all protocols.
 //!
-//! Broken text in one attribute must not cost a visitor all flags. JavaScript writes half of an emoji as a lone
+//! Broken text in one attribute must not cost a user all flags. JavaScript writes half of an emoji as a lone
 //! surrogate, which Rust's strings cannot hold. It becomes U+FFFD, as in Node when an SDK hashes it. So do bytes that are
 //! not UTF-8. Nothing else is repaired, because that would be a guess.
 

@@ -1,7 +1,7 @@
 //! Regular expressions whose memory and time are known before they are compiled or run.
 //!
 //! They have the syntax and the results of the crate `regex`, which Unleash's and Statsig's engines use. That crate
-//! keeps megabytes of cache for each pattern and thread, which a visitor's texts can fill. This one keeps none.
+//! keeps megabytes of cache for each pattern and thread, which a client's texts can fill. This one keeps none.
 
 use regex::RegexBuilder;
 use regex_automata::nfa::thompson::pikevm::PikeVM;

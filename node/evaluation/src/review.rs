@@ -50,7 +50,7 @@ impl Review {
         Self::for_node(format, document, earlier, true)
     }
 
-    /// Like [`Self::new`], for a node that may have no source of visitors' countries.
+    /// Like [`Self::new`], for a node that may have no source of users' countries.
     pub fn for_node(format: Format, document: &[u8], earlier: &Self, knows_countries: bool) -> Self {
         let mut review = Self::default();
         let faults = with_stack(COMPILING_OPERATORS, || match Engine::of(format) {

@@ -40,7 +40,7 @@ impl Engine {
     pub fn new(document: &[u8]) -> Result<Self, Unreadable> {
         with_stack(COMPILING_OPERATORS, || {
             let project = Project::new(document)?;
-            // The first visitor would otherwise compile them outside of the budget.
+            // The first request would otherwise compile them outside of the budget.
             project.conditions.iter().for_each(|condition| condition.compile_pattern());
             Ok(Self { project, source_bytes: document.len() })
         })

@@ -120,7 +120,7 @@ impl Auth {
         }
     }
 
-    /// Lets visitors of the console read the whole cluster without a token.
+    /// Lets anonymous users of the console read the whole cluster without a token.
     pub fn with_anonymous_console(self) -> Self {
         Self { anonymous: Some(Operator::anonymous()), ..self }
     }
@@ -202,7 +202,7 @@ impl Auth {
             .or_else(|| self.anonymous.clone().filter(|anonymous| anonymous.hash() == hash))
     }
 
-    /// The identity of a console visitor without a token, if the configuration allows one.
+    /// The identity of a console user without a token, if the configuration allows one.
     pub fn anonymous(&self) -> Option<&Operator> {
         self.anonymous.as_ref()
     }
@@ -271,7 +271,7 @@ impl Holder {
     pub(crate) fn claimant<'a>(&self, at: &'a EnvironmentRef) -> Claimant<'a> {
         match self {
             Self::Key(hash) => Claimant::Server(at, hash.id()),
-            Self::PublicKey(hash) => Claimant::Visitor(at, hash.id()),
+            Self::PublicKey(hash) => Claimant::ClientSide(at, hash.id()),
             Self::Operator(hash) | Self::Configured(hash) => Claimant::Token(hash.id()),
         }
     }

@@ -10,7 +10,7 @@ pub(crate) enum Claimant<'a> {
     Token(KeyId),
     Server(&'a EnvironmentRef, KeyId),
     /// A public key.
-    Visitor(&'a EnvironmentRef, KeyId),
+    ClientSide(&'a EnvironmentRef, KeyId),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -30,7 +30,7 @@ impl Claimant<'_> {
         let (credential, address) = (Tenant::Credential(self.id()), Tenant::Address(from));
         match self {
             Self::Token(_) => vec![Tenant::Tokens, credential, address],
-            Self::Server(at, _) | Self::Visitor(at, _) => {
+            Self::Server(at, _) | Self::ClientSide(at, _) => {
                 vec![
                     Tenant::Project(at.project.clone()),
                     Tenant::Environment(at.environment.clone()),
@@ -42,11 +42,11 @@ impl Claimant<'_> {
     }
 
     pub(crate) fn id(self) -> KeyId {
-        let (Self::Token(id) | Self::Server(_, id) | Self::Visitor(_, id)) = self;
+        let (Self::Token(id) | Self::Server(_, id) | Self::ClientSide(_, id)) = self;
         id
     }
 
     pub(crate) fn is_public(self) -> bool {
-        matches!(self, Self::Visitor(..))
+        matches!(self, Self::ClientSide(..))
     }
 }

@@ -67,8 +67,8 @@ const MAX_TEXT_BYTES: usize = 96;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Sender {
     Server,
-    /// It has a public key or a page's key, so any visitor can write such events.
-    Visitor,
+    /// It has a public key or a page's key, so anyone can write such events.
+    ClientSide,
 }
 
 /// A batch, or a part of a large one, on its way into a spool.
@@ -86,7 +86,7 @@ impl Sender {
     pub fn max_body_bytes(self) -> usize {
         match self {
             Self::Server => batch::BATCH_BYTES,
-            Self::Visitor => 2 << 20,
+            Self::ClientSide => 2 << 20,
         }
     }
 
@@ -94,7 +94,7 @@ impl Sender {
     pub fn max_unpacked_bytes(self) -> usize {
         match self {
             Self::Server => 64 << 20,
-            Self::Visitor => 4 << 20,
+            Self::ClientSide => 4 << 20,
         }
     }
 }
@@ -172,8 +172,8 @@ impl Events {
         self.0.metrics.oversized_reports.inc();
     }
 
-    /// Counts the events of an acknowledged batch that go nowhere. Those of visitors have a reason of their own, so
-    /// that a visitor cannot raise an alert.
+    /// Counts the events of an acknowledged batch that go nowhere. Those of client-side SDKs have a reason of their own, so
+    /// that a public key cannot raise an alert.
     pub(crate) fn count_dropped(&self, sender: Sender, malformed: u64, oversized: u64) {
         let metrics = &self.0.metrics;
         match sender {
@@ -181,7 +181,7 @@ impl Events {
                 metrics.dropped(DropReason::Malformed, malformed);
                 metrics.dropped(DropReason::Oversized, oversized);
             }
-            Sender::Visitor => metrics.dropped(DropReason::Public, malformed + oversized),
+            Sender::ClientSide => metrics.dropped(DropReason::Public, malformed + oversized),
         }
     }
 

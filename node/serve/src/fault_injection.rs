@@ -10,7 +10,7 @@ pub enum Bug {
     LobbyGoesInOrderOfArrival,
 }
 
-/// Leaves 128 KiB for the events of visitors.
+/// Leaves 128 KiB for the events of client-side SDKs.
 const ROOM_DIVISOR: usize = 256;
 
 const MIN_ROOM: usize = 32;

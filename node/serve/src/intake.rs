@@ -3,7 +3,7 @@
 //! A batch is acknowledged when each of its places has it: a spool of this process, or the upstream. SDKs drop a batch
 //! after a few attempts, so every refusal is counted.
 //!
-//! Events do not slow down reads, because they have their own budgets and charge no read quota. Visitors do not slow
+//! Events do not slow down reads, because they have their own budgets and charge no read quota. Client-side SDKs do not slow
 //! down the events of servers, because each kind has a lane.
 
 use std::collections::BTreeMap;
@@ -32,7 +32,7 @@ use crate::workers::{Turn, Workers};
 /// Each lane's room for bodies that arrive or wait to be parsed. It fits thousands of usual batches, and at least seven
 /// of the largest.
 const SERVERS_BYTES: usize = 64 << 20;
-const VISITORS_BYTES: usize = 32 << 20;
+const CLIENT_SIDE_BYTES: usize = 32 << 20;
 
 /// For each lane. A project gets one of them, which leaves the other cores to config reads.
 const PARSERS: usize = 2;
@@ -46,7 +46,7 @@ const YIELD_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Intake {
     servers: Lane,
-    visitors: Lane,
+    client_side: Lane,
     pub(crate) events: Events,
     uptake: Arc<Uptake>,
     /// Set before the listeners start.
@@ -119,7 +119,7 @@ impl Lane {
     fn new(sender: Sender) -> Self {
         let bytes = match sender {
             Sender::Server => SERVERS_BYTES,
-            Sender::Visitor => VISITORS_BYTES,
+            Sender::ClientSide => CLIENT_SIDE_BYTES,
         };
         Self { room: Room::new(bytes), parsers: Workers::new(PARSERS, MAX_QUEUED_BATCHES) }
     }
@@ -150,7 +150,7 @@ impl Intake {
     pub fn new(events: Events, uptake: Arc<Uptake>, upstream: Option<Upstream>) -> Self {
         Self {
             servers: Lane::new(Sender::Server),
-            visitors: Lane::new(Sender::Visitor),
+            client_side: Lane::new(Sender::ClientSide),
             events,
             uptake,
             outboxes: OnceLock::new(),
@@ -162,7 +162,7 @@ impl Intake {
     fn lane(&self, sender: Sender) -> &Lane {
         match sender {
             Sender::Server => &self.servers,
-            Sender::Visitor => &self.visitors,
+            Sender::ClientSide => &self.client_side,
         }
     }
 
@@ -240,7 +240,7 @@ impl Intake {
                 if !is_counted {
                     events.received(&at, batch, instance);
                 }
-                // Any visitor could otherwise keep a flag in use, or revert a rollout.
+                // Anyone with a public key could otherwise keep a flag in use, or revert a rollout.
                 if !is_counted && sender == Sender::Server {
                     uptake.names.received(&at.to_string(), batch, instance);
                 }

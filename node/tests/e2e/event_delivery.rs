@@ -173,7 +173,7 @@ fn edges_and_agents_pass_events_up_and_spool_only_if_told() {
 }
 
 #[test]
-fn key_of_a_page_sends_as_a_visitor_on_each_route() {
+fn key_of_a_page_sends_as_a_client_side_sdk_on_each_route() {
     let receiver = Receiver::start();
     let cluster = ManualCluster::new(1);
     configure(&cluster.nodes[0], &format!("[events]\nsink_url = \"{}/sink\"", receiver.url));
@@ -198,7 +198,7 @@ fn key_of_a_page_sends_as_a_visitor_on_each_route() {
 }
 
 #[test]
-fn checks_without_exposures_are_a_use_unless_a_visitor_reports_them() {
+fn checks_without_exposures_are_a_use_unless_a_client_side_sdk_reports_them() {
     let cluster = ManualCluster::seeded(1, "1");
     run(&cluster, "env create shop/web");
     let publish = |names: &[&str]| {

@@ -30,7 +30,7 @@ fn with_secret(line: &str, secret: &str) -> String {
     said
 }
 
-fn visitor_gets(secret: &str) -> String {
+fn browser_gets(secret: &str) -> String {
     http_get_with(&shared().http["solo"], "/api/frontend", &[&format!("authorization: {secret}")]).unwrap().1
 }
 
@@ -63,12 +63,12 @@ fn token_of_one_project_is_bound_by_the_commands_of_its_warning() {
     let environment = mirrored("import-bound");
     let secret = "web:production.0123456789abcdef-bound";
     let warning = with_secret(&format!("key create {environment} --public --import -"), secret);
-    assert!(visitor_gets(secret).contains("payout-limits"));
+    assert!(browser_gets(secret).contains("payout-limits"));
 
     for advised in warning.split('`').nth(1).unwrap().trim_end_matches(" < FILE").split(" && ") {
         assert_eq!(with_secret(advised.strip_prefix("meridian ").unwrap(), secret), "");
     }
-    let flags = visitor_gets(secret);
+    let flags = browser_gets(secret);
     assert!(flags.contains("banner") && !flags.contains("payout-limits"), "{flags}");
 
     let keys = shared().meridian(&["key", "list", &environment, "--output", "json"]).json();
@@ -105,5 +105,5 @@ fn only_a_wider_right_or_a_likely_mistake_gets_a_warning() {
     let path = "tokens/import-warned.key";
     let said = shared().meridian(&["key", "create", &environment, "--public", "--import", path]).stderr;
     assert!(said.contains("path of a file") && said.contains("--import - < FILE"), "{said}");
-    assert!(visitor_gets(path).contains("banner"), "the option stays literal");
+    assert!(browser_gets(path).contains("banner"), "the option stays literal");
 }

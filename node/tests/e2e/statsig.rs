@@ -72,7 +72,7 @@ async fn statsig_imported_secret_works_until_revoked() {
 }
 
 #[test]
-fn import_of_client_key_warns_what_visitors_read() {
+fn import_of_client_key_warns_what_anyone_can_read() {
     let cluster = shared();
     let environment = cluster.environment("visitors");
     let import = |secret: &str, more: &[&str]| {

@@ -199,8 +199,8 @@ async fn new_addresses_gain_a_key_nothing() {
 #[tokio::test(start_paused = true)]
 async fn public_key_above_its_share_yields_first() {
     let chain = chain(Options { project: quota(), ..Options::default() });
-    let visitor = |address| Client { kind: Kind::Public, ..client([0, 0, 1, address], 0.0) };
-    let waits = Vec::from_iter((0..1_000).filter_map(|address| read(&chain, &visitor(address)).ok()));
+    let browser = |address| Client { kind: Kind::Public, ..client([0, 0, 1, address], 0.0) };
+    let waits = Vec::from_iter((0..1_000).filter_map(|address| read(&chain, &browser(address)).ok()));
     assert!((100..200).contains(&waits.len()), "{}", waits.len());
     assert!(waits.iter().all(|turn| turn.wait.is_zero()));
     assert!(read(&chain, &Client::default()).unwrap().wait.is_zero());

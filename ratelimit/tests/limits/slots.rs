@@ -95,13 +95,13 @@ fn key_gains_no_slots_by_changing_addresses() {
 
 #[test]
 fn public_key_yields_first_and_does_not_come_back() {
-    let (server, visitor, newcomer) = ([1, 1, 1, 1], [2, 1, 0, 1], [3, 1, 1, 1]);
+    let (server, browser, newcomer) = ([1, 1, 1, 1], [2, 1, 0, 1], [3, 1, 1, 1]);
     let mut node = Node::new(4);
-    for path in [server, server, visitor, visitor] {
+    for path in [server, server, browser, browser] {
         node.ask(path);
     }
-    assert_eq!(node.ask(newcomer), Outcome::Displaced(visitor));
-    assert_eq!(node.ask(visitor), Outcome::Refused);
+    assert_eq!(node.ask(newcomer), Outcome::Displaced(browser));
+    assert_eq!(node.ask(browser), Outcome::Refused);
 }
 
 #[test]

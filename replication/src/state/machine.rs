@@ -171,7 +171,7 @@ impl StateMachine {
                     self.view.canary.insert_mut(at.clone(), served);
                 }
             }
-            match for_visitors(&self.applied, at, self.publisher.catalog().region()) {
+            match for_other_regions(&self.applied, at, self.publisher.catalog().region()) {
                 None => drop(self.view.held_back.remove_mut(at)),
                 Some((regions, older)) => {
                     let served = keep_or_serve(self.view.held_back.get(at).map(|kept| &kept.served), older)?;
@@ -227,7 +227,7 @@ fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View,
         if let Some(head) = for_canaries(directory, at) {
             view.canary.insert_mut(at.clone(), serve(head)?);
         }
-        if let Some((regions, older)) = for_visitors(applied, at, region) {
+        if let Some((regions, older)) = for_other_regions(applied, at, region) {
             view.held_back.insert_mut(at.clone(), HeldBack { regions, served: serve(older)? });
         }
         let standby = rolled_out(directory, at).map(|release| load(store, release));
@@ -245,7 +245,7 @@ fn for_canaries<'a>(directory: &'a Directory, at: &EnvironmentRef) -> Option<&'a
 /// The regions that a running rollout has yet to reach, and the release that they serve. `None` until it has reached `own`.
 ///
 /// Only the regions of members and of the policy count. Any other name may be a typo, which should not delay a client.
-fn for_visitors<'a>(
+fn for_other_regions<'a>(
     applied: &'a AppliedState,
     at: &EnvironmentRef,
     own: &Name,

@@ -121,7 +121,7 @@ impl World {
             Memory::Disk => self.disks.get(&host).copied(),
         };
         let mut poll = Poll {
-            is_visitor: false,
+            is_cross_region: false,
             session: match session {
                 Session::OfProcess => number as u64,
                 Session::OfRequest => self.now_ms.load(Relaxed) << 20 | number as u64,

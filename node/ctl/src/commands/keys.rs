@@ -150,7 +150,7 @@ fn is_client_key(secret: &Secret) -> bool {
 }
 
 /// `readable` says which rules the key reads.
-fn warn_of_visitors(output: Output, readable: &str) {
+fn warn_of_public_access(output: Output, readable: &str) {
     output.note(&format!(
         "warning: every user of your application can read a client key, and download {readable} with it, \
          including the addresses and ids that they name"
@@ -230,7 +230,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                     true => format!("all rules of {environment}"),
                     false => format!("the rules of {} in {environment}", clean(&targets.join(", "))),
                 };
-                warn_of_visitors(output, &readable);
+                warn_of_public_access(output, &readable);
                 if targets.is_empty() || !job || !no_history {
                     output.note(&format!(
                         "hint: run `meridian key revoke {}`, and create a key with `--target NAME --job --no-history`: \
@@ -307,7 +307,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             }
             let client_key = is_client_key(&secret);
             if client_key && !is_public {
-                warn_of_visitors(output, &format!("all rules that key {} reads", clean(&old.id)));
+                warn_of_public_access(output, &format!("all rules that key {} reads", clean(&old.id)));
             }
             let secret = import.shown(&secret);
             output.show(&issued(IssuedKey { key, targets: Vec::new(), secret, client_key, old: Some(old) }))
@@ -378,7 +378,7 @@ struct IssuedKey {
     targets: Vec<String>,
     /// `None` for an imported key, because the operator has its secret.
     secret: Option<String>,
-    /// Whether visitors can read the secret, because it is one of Statsig's client keys.
+    /// Whether the secret is public, because it is one of Statsig's client keys.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     client_key: bool,
     /// The key that a rotation replaces, with its new expiry.

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use super::device::Device;
 use super::name::NameHash;
 use super::project::{Parameter, Project, Spec, SpecId};
-use super::user::{User, Visit, Visitor};
+use super::user::{ResolvedUser, User, Visit};
 use super::walk::{Evaluated, Exposure, Failure, Walk};
 use crate::Budget;
 use crate::budget::{Meter, text_steps};
@@ -96,7 +96,7 @@ pub(super) fn write(
 ) -> Answer {
     let writer = Writer { project, question };
     let mut walk =
-        Walk::new(project, Visitor::new(question.user, question.device, question.visit), surroundings);
+        Walk::new(project, ResolvedUser::new(question.user, question.device, question.visit), surroundings);
     let shown = Vec::from_iter(project.specs.iter().enumerate().filter(|(_, spec)| writer.is_shown(spec)));
     let stores = project.stores.iter().filter(|store| writer.is_own(store.targets.as_deref()));
     let hidden = stores.clone().flat_map(|store| &store.parameters).filter_map(|it| writer.hidden_source(it));

@@ -13,7 +13,7 @@ use super::device::Device;
 use super::disputes;
 use super::operator::Operator;
 use super::project::{ConditionId, Project, Rule, SpecId};
-use super::user::{Field, MEMBERS, USER_ID, User, Visit, Visitor};
+use super::user::{Field, MEMBERS, ResolvedUser, USER_ID, User, Visit};
 use super::walk::{Evaluated, Failure, Step, Verdict, Walk};
 use crate::Unreadable;
 use crate::budget::Meter;
@@ -133,7 +133,8 @@ impl Judge for Subject {
         let Some(id) = self.spec else { return Ok(Resolution::default()) };
         let user = self.user(given);
         let device = Device::default();
-        let mut walk = Walk::new(&self.project, Visitor::new(&user, &device, Visit::default()), surroundings);
+        let mut walk =
+            Walk::new(&self.project, ResolvedUser::new(&user, &device, Visit::default()), surroundings);
         walk.trace = Some(Vec::new());
         let evaluated = walk.spec(id, meter);
         let trace = walk.trace.ok_or_else(Unknown::too_costly)?;

@@ -46,7 +46,7 @@ pub struct Visit<'a> {
 }
 
 /// The user with all that can be inferred. Each lookup happens once.
-pub(super) struct Visitor<'a> {
+pub(super) struct ResolvedUser<'a> {
     pub(super) user: &'a User,
     device: &'a Device,
     visit: Visit<'a>,
@@ -112,7 +112,7 @@ impl User {
     }
 }
 
-impl<'a> Visitor<'a> {
+impl<'a> ResolvedUser<'a> {
     pub(super) fn new(user: &'a User, device: &'a Device, visit: Visit<'a>) -> Self {
         Self { user, device, visit, user_agent: OnceCell::new(), country: OnceCell::new() }
     }
@@ -135,7 +135,7 @@ impl<'a> Visitor<'a> {
         self.user.get(field).cloned().or_else(inferred)
     }
 
-    /// The device's stable id stands in for a missing `userID`, because all anonymous visitors would otherwise fall
+    /// The device's stable id stands in for a missing `userID`, because all anonymous users would otherwise fall
     /// into one bucket.
     pub(super) fn unit_id(&self, id_type: &Field) -> &'a Value {
         let custom_ids = self.user.0.get("customIDs");

@@ -14,7 +14,7 @@ use super::condition::{Check, Comparison, Source, Test};
 use super::flaw::{Flaw, MAX_DEPTH};
 use super::operand::{self, text};
 use super::project::{ConditionId, Project, Rule, Spec, SpecId};
-use super::user::{Field, UnknownCountry, Visitor};
+use super::user::{Field, ResolvedUser, UnknownCountry};
 use crate::budget::{Exceeded, Meter, text_steps};
 use crate::explain::Surroundings;
 
@@ -30,7 +30,7 @@ const DEFAULT_RULE: &str = "default";
 
 pub(super) struct Walk<'a> {
     project: &'a Project,
-    visitor: Visitor<'a>,
+    user: ResolvedUser<'a>,
     surroundings: &'a Surroundings<'a>,
     /// By [`SpecId`], for the gates that a condition has asked.
     gates: Vec<Option<GateResult<'a>>>,
@@ -122,12 +122,12 @@ impl From<Exceeded> for Failure<'_> {
 impl<'a> Walk<'a> {
     pub(super) fn new(
         project: &'a Project,
-        visitor: Visitor<'a>,
+        user: ResolvedUser<'a>,
         surroundings: &'a Surroundings<'a>,
     ) -> Self {
         let gates = project.specs.iter().map(|_| None).collect();
         let comparisons = vec![None; project.conditions.len()];
-        Self { project, visitor, surroundings, gates, comparisons, trace: None }
+        Self { project, user, surroundings, gates, comparisons, trace: None }
     }
 
     pub(super) fn spec(&mut self, id: SpecId, meter: &mut Meter) -> Walked<'a, Evaluated<'a>> {
@@ -344,7 +344,7 @@ impl<'a> Walk<'a> {
         let value = self.value(&comparison.source, meter)?;
         let is_met = self.is_met(comparison, &value, meter)?;
         if let Source::UserAgent(field) = &comparison.source
-            && let Some(other) = self.visitor.other_reading(field)
+            && let Some(other) = self.user.other_reading(field)
             && self.is_met(comparison, &other, meter)? != is_met
         {
             return Err(Failure::AmbiguousVersion);
@@ -376,19 +376,19 @@ impl<'a> Walk<'a> {
 
     fn value(&mut self, source: &'a Source, meter: &mut Meter) -> Walked<'a, Value> {
         Ok(match source {
-            Source::User(field) => self.visitor.field(field).unwrap_or_default(),
-            Source::Address(field) => match self.visitor.field(field) {
+            Source::User(field) => self.user.field(field).unwrap_or_default(),
+            Source::Address(field) => match self.user.field(field) {
                 None if field.is_country() => {
-                    self.visitor.country().map_err(|UnknownCountry| Failure::UnknownCountry)?
+                    self.user.country().map_err(|UnknownCountry| Failure::UnknownCountry)?
                 }
                 own => own.unwrap_or_default(),
             },
             Source::UserAgent(field) => {
                 meter.charge(LOOKUP_STEPS)?;
-                self.visitor.field(field).unwrap_or_else(|| self.visitor.of_user_agent(field))
+                self.user.field(field).unwrap_or_else(|| self.user.of_user_agent(field))
             }
-            Source::Environment(field) => self.visitor.environment(field, &self.project.default_tier).clone(),
-            Source::UnitId(id_type) => self.visitor.unit_id(id_type).clone(),
+            Source::Environment(field) => self.user.environment(field, &self.project.default_tier).clone(),
+            Source::UnitId(id_type) => self.user.unit_id(id_type).clone(),
             Source::Bucket { salt, id_type } => (self.hash(&[salt], id_type, meter)? % 1_000).into(),
             Source::Now => self.surroundings.now_ms.into(),
             Source::TargetApp => self.project.app_id.clone(),
@@ -407,7 +407,7 @@ impl<'a> Walk<'a> {
 
     /// SDKs hash a missing id as an empty one.
     fn hash(&self, salts: &[&str], id_type: &Field, meter: &mut Meter) -> Result<u64, Exceeded> {
-        let id = self.visitor.unit_id(id_type);
+        let id = self.user.unit_id(id_type);
         let bytes = operand::size_bytes(id) + salts.iter().map(|salt| salt.len()).sum::<usize>();
         meter.charge(HASH_STEPS + 8 * text_steps(bytes))?;
         let salted = salts.iter().fold(Sha256::new(), |hash, salt| hash.chain_update(salt).chain_update("."));

@@ -55,7 +55,7 @@ impl Operator {
         Self { token: Arc::new(token), configured: true }
     }
 
-    /// A console visitor without a token. No known token has this hash.
+    /// A console user without a token. No known token has this hash.
     pub fn anonymous() -> Self {
         let token = credential::Operator {
             name: "onlooker".to_owned(),

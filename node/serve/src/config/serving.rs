@@ -101,7 +101,7 @@ pub struct EventSpool {
     pub is_for_upstream: bool,
 }
 
-/// The sources of a visitor's country.
+/// The sources of a user's country.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Countries {
     /// The header in which a trusted proxy names the country.

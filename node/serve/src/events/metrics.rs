@@ -159,7 +159,7 @@ impl Metrics {
 
     pub(crate) fn refused(&self, sender: Sender, status: StatusCode, events: u64) {
         let reason = match (sender, status) {
-            (Sender::Visitor, _) => RefusalReason::Public,
+            (Sender::ClientSide, _) => RefusalReason::Public,
             (Sender::Server, StatusCode::SERVICE_UNAVAILABLE) => RefusalReason::Unavailable,
             (Sender::Server, _) => RefusalReason::Invalid,
         };

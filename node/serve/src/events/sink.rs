@@ -32,13 +32,13 @@ pub(super) struct Line<'a> {
     pub(super) environment: Cow<'a, str>,
     pub(super) received_ms: u64,
     pub(super) sdk_instance: Option<Cow<'a, str>>,
-    /// The batch's `statsigMetadata`. A browser names an anonymous visitor only there.
+    /// The batch's `statsigMetadata`. A browser names an anonymous user only there.
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     pub(super) sdk_metadata: Option<&'a RawValue>,
     /// The batch's `user`, which stands for that of an event without one.
     #[serde(borrow, default, skip_serializing_if = "Option::is_none")]
     pub(super) user: Option<&'a RawValue>,
-    /// Any visitor can have written such an event.
+    /// Anyone can have written such an event.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(super) public_key: bool,
     #[serde(borrow)]
@@ -82,7 +82,7 @@ impl Destination for Sink {
                 sdk_instance: received.instance.map(|instance| truncate(instance).into()),
                 sdk_metadata: metadata.as_deref(),
                 user: received.batch.user,
-                public_key: received.sender == Sender::Visitor,
+                public_key: received.sender == Sender::ClientSide,
                 event,
             };
             let begin = text.len();
@@ -161,13 +161,13 @@ mod tests {
     use crate::events::batch::Batch;
 
     #[test]
-    fn each_event_becomes_one_line_with_the_visitors_id() {
+    fn each_event_becomes_one_line_with_the_anonymous_users_id() {
         let metadata = json!({"stableID": "device", "notes": "x".repeat(MAX_METADATA_BYTES)});
         let events = "[{\"eventName\":\"a\\n\",\r\n \"value\":1},{\"eventName\":\"b\"}]";
         let sent = format!(r#"{{"events":{events},"statsigMetadata":{metadata}}}"#);
         let received = Received {
             at: &EnvironmentRef::parse("shop", "live").unwrap(),
-            sender: Sender::Visitor,
+            sender: Sender::ClientSide,
             instance: Some("sdk"),
             batch: &Batch::read(sent.as_bytes()).unwrap(),
             json: sent.as_bytes(),

@@ -26,7 +26,7 @@ const MAX_MEMORY_BYTES: u64 = 16 << 20;
 
 const PARTIAL_EXTENSION: &str = "part";
 
-/// A project's servers, or its visitors. The chunks of 0.3.0 belong to tenant 0.
+/// A project's servers, or its client-side SDKs. The chunks of 0.3.0 belong to tenant 0.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub(super) struct Tenant(u64);
 
@@ -369,7 +369,7 @@ mod tests {
         let mut spool = open(temp.path(), 4);
         spool.put(Tenant::of("shop", Sender::Server), chunk(1)).unwrap();
         for events in 2..10 {
-            spool.put(Tenant::of("shop", Sender::Visitor), chunk(events)).unwrap();
+            spool.put(Tenant::of("shop", Sender::ClientSide), chunk(events)).unwrap();
         }
         assert_eq!(drain(&mut spool), [1, 7, 8, 9]);
     }

@@ -115,7 +115,7 @@ pub(crate) fn request(
     PassEventsRequest {
         project: at.project.to_string(),
         environment: at.environment.to_string(),
-        is_of_public_key: sender == Sender::Visitor,
+        is_of_public_key: sender == Sender::ClientSide,
         body,
         coding: coding.name().to_owned(),
         session_id: session_id.map(str::to_owned),

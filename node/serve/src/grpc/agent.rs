@@ -154,7 +154,7 @@ async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
         body,
         coding: Coding::named(&coding).map_err(invalid)?,
         session_id,
-        sender: if is_of_public_key { Sender::Visitor } else { sender },
+        sender: if is_of_public_key { Sender::ClientSide } else { sender },
         is_counted: false,
         room,
     };

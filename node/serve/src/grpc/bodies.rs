@@ -37,7 +37,7 @@ const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// The call of an edge that carries a batch of events.
 const PASS_EVENTS: &str = "PassEvents";
 
-/// Fits all that an edge holds of visitors, and two of the largest batches of servers.
+/// Fits all that an edge holds of client-side events, and two of the largest batches of servers.
 const OWN_EVENTS_BYTES: usize = 6 * BATCH_BYTES;
 
 /// What a call holds besides its message. It bounds the number of small calls.

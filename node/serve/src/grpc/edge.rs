@@ -116,7 +116,8 @@ impl RelayService for EdgeService {
         if !scope.is_empty() && !scope.contains(&at.project) {
             return Err(Status::permission_denied(format!("this edge's token is not for {}", at.project)));
         }
-        let sender = if request.is_of_public_key { events::Sender::Visitor } else { events::Sender::Server };
+        let sender =
+            if request.is_of_public_key { events::Sender::ClientSide } else { events::Sender::Server };
         let PassEventsRequest { body, coding, session_id, .. } = request;
         let coding = Coding::named(&coding).map_err(IntakeError::from)?;
         let intake = &self.access.intake;

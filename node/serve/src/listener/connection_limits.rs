@@ -56,14 +56,14 @@ pub(super) struct Ticket {
 
 /// Tells the listener that the running request has a valid credential.
 pub(crate) fn show(claimant: Claimant<'_>) {
-    let _ = TICKET.try_with(|ticket| ticket.claim(claimant, Standing::IdleVisitor));
+    let _ = TICKET.try_with(|ticket| ticket.claim(claimant, Standing::IdleClientSide));
 }
 
 /// Like [`show`], for a request that opens a stream. The token is cancelled when the connection loses its slot, and
 /// `None` means that it has none.
 pub(crate) fn hold(claimant: Claimant<'_>) -> Option<CancellationToken> {
     let held = TICKET.try_with(|ticket| {
-        ticket.claim(claimant, Standing::StreamingVisitor);
+        ticket.claim(claimant, Standing::StreamingClientSide);
         (!ticket.signals.lacks_slot()).then(|| ticket.signals.displaced.child_token())
     });
     held.unwrap_or_else(|_| Some(CancellationToken::new()))
@@ -165,11 +165,11 @@ impl Ticket {
         self.is_lost.store(true, Relaxed);
     }
 
-    fn claim(&self, claimant: Claimant<'_>, as_visitor: Standing) {
+    fn claim(&self, claimant: Claimant<'_>, if_client_side: Standing) {
         let standing = match claimant {
             Claimant::Token(_) => Standing::Token,
             Claimant::Server(..) => Standing::Server,
-            Claimant::Visitor(..) => as_visitor,
+            Claimant::ClientSide(..) => if_client_side,
         };
         if !self.signals.has_shown(standing) {
             self.shared.door.lock().claim(self.id, claimant, standing);

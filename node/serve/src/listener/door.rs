@@ -6,7 +6,7 @@
 //! | what is full | what happens |
 //! |---|---|
 //! | the pending pool | The oldest connection of its heaviest address is evicted. |
-//! | the slots | The newcomer displaces an idle visitor, or else a heavier tenant. A visitor does so only for a stream. |
+//! | the slots | The newcomer displaces an idle client-side SDK, or else a heavier tenant. A client-side SDK does so only for a stream. |
 //! | the slots, and no tenant is heavier | The newcomer stays pending. It is answered, but gets no stream. |
 //!
 //! A displaced connection returns to the pending pool, where it finishes its responses.
@@ -41,8 +41,8 @@ pub(super) struct Door {
     slots: Slots<Tenant, Id>,
     /// The same connections as `slots`, by address and credential.
     slots_by_address: Slots<Tenant, Id>,
-    /// The visitors that have a slot and have opened no stream. They lose nothing but a handshake.
-    idle_visitors: BTreeSet<Id>,
+    /// The client-side SDKs that have a slot and have opened no stream. They lose nothing but a handshake.
+    idle_client_side: BTreeSet<Id>,
     last_id: Id,
 }
 
@@ -63,8 +63,8 @@ pub(super) enum Shortage {
 /// The best that the requests of a connection have shown. A proxy's connection carries those of many clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Standing {
-    IdleVisitor = 1,
-    StreamingVisitor,
+    IdleClientSide = 1,
+    StreamingClientSide,
     Server,
     Token,
 }
@@ -108,7 +108,7 @@ impl Door {
             pending: Slots::default(),
             slots: Slots::default(),
             slots_by_address: Slots::default(),
-            idle_visitors: BTreeSet::new(),
+            idle_client_side: BTreeSet::new(),
             last_id: 0,
         }
     }
@@ -163,10 +163,10 @@ impl Door {
         let is_public = claimant.is_public();
         if let Some(shortage) = self.shortage_of_slots(source) {
             let rival = match shortage {
-                _ if standing == Standing::IdleVisitor => None,
+                _ if standing == Standing::IdleClientSide => None,
                 Shortage::Address => rival(&self.slots_by_address, &path_by_address, is_public, 1),
                 Shortage::Node => {
-                    self.idle_visitors.first().copied().or_else(|| rival(&self.slots, &path, is_public, 0))
+                    self.idle_client_side.first().copied().or_else(|| rival(&self.slots, &path, is_public, 0))
                 }
             };
             let Some(rival) = rival else { return self.connection(id).set_shortage(Some(shortage)) };
@@ -175,8 +175,8 @@ impl Door {
         self.vacate(id);
         let of_node = self.slots.insert(&path, is_public, id);
         let of_address = self.slots_by_address.insert(&path_by_address, is_public, id);
-        if standing == Standing::IdleVisitor {
-            self.idle_visitors.insert(id);
+        if standing == Standing::IdleClientSide {
+            self.idle_client_side.insert(id);
         }
         let connection = self.connection(id);
         connection.place = Place::Slot { of_node, of_address };
@@ -245,7 +245,7 @@ impl Door {
             Place::Slot { of_node, of_address } => {
                 self.slots.remove(of_node);
                 self.slots_by_address.remove(of_address);
-                self.idle_visitors.remove(&id);
+                self.idle_client_side.remove(&id);
             }
             Place::Outside => {}
         }

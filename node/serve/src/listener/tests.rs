@@ -76,7 +76,7 @@ async fn start(change: impl FnOnce(&mut Options)) -> Served {
     let shop = || EnvironmentRef::parse("shop", "live").unwrap();
     let router = Router::new()
         .route("/as/server", get(async move || show(Claimant::Server(&shop(), KeyId([1; 8])))))
-        .route("/as/visitor", get(async move || show(Claimant::Visitor(&shop(), KeyId([2; 8])))))
+        .route("/as/visitor", get(async move || show(Claimant::ClientSide(&shop(), KeyId([2; 8])))))
         .route("/", get(|| async { "here" }))
         .route("/who", get(|Extension(origin): Extension<Origin>| async move { format!("{origin:?}") }))
         .route("/count", get(async move || count.fetch_add(1, Ordering::Relaxed).to_string()))

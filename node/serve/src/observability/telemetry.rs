@@ -94,7 +94,7 @@ impl Tracer for GlobalTracer {
 }
 
 fn panicked(info: &PanicHookInfo<'_>) {
-    // The message may quote a user's context, and any visitor could repeat it. The client gets an error instead.
+    // The message may quote a user's context, and anyone with a public key could repeat it. The client gets an error instead.
     if meridian_evaluation::holds_context() {
         return tracing::debug!(
             location = info.location().map(tracing::field::display),

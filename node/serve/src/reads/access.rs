@@ -152,13 +152,13 @@ impl Access {
         key.map_or(KeyKind::Service, |key| key.kind)
     }
 
-    /// The key decides whose events a reader sends, because a visitor can choose the route.
+    /// The key decides whose events a reader sends, because anyone with a public key can choose the route.
     pub(crate) fn sender_of(&self, reader: &Reader) -> Sender {
         let view = self.replica.catalog().view();
         let key = reader.holder.still_reads(&reader.environment, &view.directory).ok().flatten();
         let is_of_page = key.is_some_and(|key| key.kind == KeyKind::Job && key.no_history);
         if is_of_page || matches!(reader.holder, Holder::PublicKey(_)) {
-            Sender::Visitor
+            Sender::ClientSide
         } else {
             Sender::Server
         }

@@ -105,7 +105,7 @@ impl Agent {
             tracked.opened_stream();
         } else if let Some(counted) = reader.counted(&access.replica.catalog().view().directory) {
             let agent = tracked.insert(TrackedAgent::new(&access.uptake.clients, counted, name, address));
-            agent.is_visitor = reader.home.is_some();
+            agent.is_cross_region = reader.home.is_some();
         }
     }
 

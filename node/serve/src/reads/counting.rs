@@ -59,8 +59,8 @@ impl Access {
         };
         let (Some(key), Some(served)) = (reader.key_id(), visible.served()) else { return };
         let version = counted_version(visible, &served.release, held, format);
-        let is_visitor = reader.home.is_some();
-        let poll = Poll { session, has_session_id: id.is_some(), holds, address, is_visitor, version };
+        let is_cross_region = reader.home.is_some();
+        let poll = Poll { session, has_session_id: id.is_some(), holds, address, is_cross_region, version };
         self.uptake.clients.poll(
             &reader.environment,
             key,

@@ -1,4 +1,4 @@
-//! Finds the country of a visitor, from a trusted proxy's header or the operator's table.
+//! Finds the country of a user, from a trusted proxy's header or the operator's table.
 //!
 //! "No country" passes a rule for all countries but one. A table therefore says so only of an address that it could
 //! hold, and does not hold.

@@ -244,7 +244,7 @@ impl<F: Feed> Watch<F> {
         });
         let continued = self.renewal.as_ref().and_then(|renewal| clients.renew(renewal.renewer));
         self.tracked = continued.or_else(|| {
-            let client = ClientId { is_visitor: reader.home.is_some(), ..client };
+            let client = ClientId { is_cross_region: reader.home.is_some(), ..client };
             Some(Arc::new(clients.open(key, address, client)))
         });
         self

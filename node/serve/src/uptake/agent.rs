@@ -40,7 +40,7 @@ pub struct TrackedAgent {
     cut_at: Option<u64>,
     pub is_lost: bool,
     /// The agent runs in another region, and so do its clients.
-    pub(crate) is_visitor: bool,
+    pub(crate) is_cross_region: bool,
 }
 
 struct Mirrored {
@@ -62,7 +62,7 @@ impl TrackedAgent {
             next_serial: 0,
             cut_at: None,
             is_lost: false,
-            is_visitor: false,
+            is_cross_region: false,
         };
         agent.opened_stream();
         agent
@@ -98,14 +98,14 @@ impl TrackedAgent {
         take_permit: &dyn Fn() -> Option<Permit>,
     ) {
         let all = &self.clients;
-        let (address, is_visitor) = (self.record.visit.address, self.is_visitor);
+        let (address, is_cross_region) = (self.record.visit.address, self.is_cross_region);
         let origin = Origin::Agent(self.serial);
         let ago = |then_ms: u64| report.now_ms.saturating_sub(then_ms).min(MAX_DELAY_MS);
         let track = |local: &LocalStream, permit| {
             let client = ClientId {
                 id: local.client_id,
                 is_reconnect: local.is_reconnect,
-                is_visitor,
+                is_cross_region,
                 age_ms: ago(local.began_ms),
                 ..ClientId::default()
             };
@@ -155,7 +155,7 @@ impl TrackedAgent {
         let now = all.uptime_ms();
         for local in report.polls.iter().take(MAX_LOCAL_CLIENTS) {
             let version = if local.version > head { UNKNOWN_VERSION } else { local.version };
-            let poll = Poll { version, is_visitor, ..Poll::of_agent(local, address) };
+            let poll = Poll { version, is_cross_region, ..Poll::of_agent(local, address) };
             all.poll(counted.at, counted.id, || Some(counted), poll, || delivery(version));
             self.record.polled_at = Some(now);
         }

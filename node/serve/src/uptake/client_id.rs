@@ -26,7 +26,7 @@ pub struct ClientId {
     pub promises_reports: bool,
     pub is_reconnect: bool,
     /// It has named another region than this node's as its own.
-    pub is_visitor: bool,
+    pub is_cross_region: bool,
     /// The gRPC deadline after which the client ends the stream by itself.
     pub timeout: Option<Duration>,
     /// Above 0 for the client of an agent, of which the node hears late.

@@ -238,7 +238,7 @@ impl Clients {
         origin: Origin,
         counted: Counted<'_>,
         address: Option<IpAddr>,
-        ClientId { id, promises_reports, is_reconnect, is_visitor, age_ms, .. }: ClientId,
+        ClientId { id, promises_reports, is_reconnect, is_cross_region, age_ms, .. }: ClientId,
     ) -> TrackedStream {
         let key = self.key(counted);
         key.reporters.fetch_add(u32::from(id != 0), Relaxed);
@@ -246,7 +246,7 @@ impl Clients {
             began: self.uptime_ms().saturating_sub(age_ms),
             address,
             is_reconnect,
-            is_visitor,
+            is_cross_region,
             ..ClientRecord::default()
         };
         let place = (id, self.next_serial());

@@ -25,7 +25,7 @@ pub struct Poll {
     pub holds: Holds,
     pub address: Option<IpAddr>,
     /// It has named another region than this node's as its own.
-    pub is_visitor: bool,
+    pub is_cross_region: bool,
     /// The version that it is served.
     pub version: Version,
 }
@@ -56,7 +56,7 @@ impl Poll {
             has_session_id,
             holds: Holds::of(names_version, false),
             address,
-            is_visitor: false,
+            is_cross_region: false,
             version,
         }
     }
@@ -65,7 +65,7 @@ impl Poll {
         ClientRecord {
             began: now,
             address: self.address,
-            is_visitor: self.is_visitor,
+            is_cross_region: self.is_cross_region,
             ..ClientRecord::default()
         }
     }

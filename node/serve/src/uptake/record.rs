@@ -55,7 +55,7 @@ pub(super) struct ClientRecord {
     /// It was connected before, so its end does not show a process that has just started.
     pub(super) is_reconnect: bool,
     /// It runs in another region, so the stage of this region does not wait for it to get a version.
-    pub(super) is_visitor: bool,
+    pub(super) is_cross_region: bool,
 }
 
 /// The first time that a client got a version of a rollout. A switch does not change it.
@@ -79,7 +79,7 @@ impl ClientRecord {
 
     /// Whether the stage of this region waits for it to get this version.
     pub(super) fn is_awaited(&self, version: Version) -> bool {
-        self.sent < version && !self.is_visitor
+        self.sent < version && !self.is_cross_region
     }
 
     pub(super) fn exposure_to(&self, rollout: Version) -> Option<Exposure> {

@@ -40,7 +40,7 @@ impl Node {
             has_session_id,
             holds: Holds::Current,
             address: None,
-            is_visitor: false,
+            is_cross_region: false,
             version: delivery.version,
         };
         self.0.poll(at, key, || Some(Counted { at, id: key, is_canary: false }), poll, || delivery);

@@ -339,7 +339,7 @@ impl World {
             Kind::Poller => {
                 let holds = Holds::of(client.holds > 0, client.holds < *version);
                 let poll = Poll {
-                    is_visitor: false,
+                    is_cross_region: false,
                     session: name,
                     has_session_id: true,
                     holds,

@@ -204,7 +204,7 @@ fn with_bad_events(rng: &mut Rng, count: usize, bad: usize, kind: Kind) -> Vec<K
     kinds
 }
 
-/// The visitors of the projects `shop-…` do harm. `blog` sends a few events that the destination refuses.
+/// The client-side SDKs of the projects `shop-…` do harm. `blog` sends a few events that the destination refuses.
 async fn walk<D: Destination>(rng: &mut Rng, bug: Option<Bug>) -> Result<(), String> {
     let latency = Duration::from_millis(rng.u64(1..800));
     let world = World::start::<D>(FarEnd { latency, ..FarEnd::default() }, bug);
@@ -212,7 +212,7 @@ async fn walk<D: Destination>(rng: &mut Rng, bug: Option<Bug>) -> Result<(), Str
     let mut bad_batches = 0..2;
     for _ in 0..30 {
         let shop = format!("shop-{}", rng.usize(..shops));
-        let visit = |kinds: &[Kind], bytes| _ = world.send(&shop, Sender::Visitor, kinds, bytes);
+        let visit = |kinds: &[Kind], bytes| _ = world.send(&shop, Sender::ClientSide, kinds, bytes);
         let count = rng.usize(2..30);
         let good = vec![Kind::Good; count];
         match rng.u32(..100) {
@@ -237,7 +237,7 @@ async fn walk<D: Destination>(rng: &mut Rng, bug: Option<Bug>) -> Result<(), Str
             65..68 => {
                 (0..20).for_each(|n| assert!(world.send(&format!("bank-{n}"), Sender::Server, &good, 0)))
             }
-            _ => assert!(world.send("bank", Sender::Visitor, &good, 500)),
+            _ => assert!(world.send("bank", Sender::ClientSide, &good, 500)),
         }
         sleep(Duration::from_millis(rng.u64(..600))).await;
     }
@@ -245,7 +245,7 @@ async fn walk<D: Destination>(rng: &mut Rng, bug: Option<Bug>) -> Result<(), Str
 
     let far_end = world.far_end.lock();
     for Event { project, sender, kind, delays, .. } in &far_end.events {
-        let is_harmful = project.starts_with("shop") && *sender == Sender::Visitor;
+        let is_harmful = project.starts_with("shop") && *sender == Sender::ClientSide;
         let holds = match delays[..] {
             [] => is_harmful || *kind != Kind::Good,
             [delay] => is_harmful || project == "blog" || delay <= PROMISED_TIME,
@@ -307,11 +307,11 @@ async fn search_loses_only_refused_events_and_repeats_none_after_failures() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn search_that_reaches_its_bound_spares_the_batches_of_other_visitors() {
+async fn search_that_reaches_its_bound_spares_the_batches_of_other_client_side_sdks() {
     let world = World::start::<Sink>(FarEnd::default(), None);
     for _ in 0..3 {
-        world.send("shop", Sender::Visitor, &[Kind::Refused; 200], 0);
-        (0..10).for_each(|_| assert!(world.send("shop", Sender::Visitor, &[Kind::Good], 0)));
+        world.send("shop", Sender::ClientSide, &[Kind::Refused; 200], 0);
+        (0..10).for_each(|_| assert!(world.send("shop", Sender::ClientSide, &[Kind::Good], 0)));
     }
     sleep(Duration::from_secs(60)).await;
     assert_eq!(world.arrivals(), BTreeMap::from([(0, 600), (1, 30)]));

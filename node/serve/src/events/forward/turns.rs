@@ -35,7 +35,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_secs(60);
 /// A search sends 50 requests a second at most.
 const SEARCH_PAUSE: Duration = Duration::from_millis(20);
 
-/// A visitor could otherwise fill the log.
+/// Anyone with a public key could otherwise fill the log.
 const WARNING_INTERVAL: Duration = Duration::from_secs(60);
 
 pub(super) struct Forwarder<D> {

@@ -10,13 +10,13 @@ use serde::{Deserialize, Deserializer, Serialize};
 use serde_json::json;
 use serde_json::value::RawValue;
 
-/// For each environment. It bounds memory and requests, because any visitor can invent names.
+/// For each environment. It bounds memory and requests, because anyone with a public key can invent names.
 const MAX_SUMS: usize = 64;
 
 /// Unleash refuses a body over 100 KiB.
 const MAX_SUM_BYTES: usize = 96 << 10;
 
-/// Unleash refuses a whole report for one huge count, so one visitor could spoil the counts of all others.
+/// Unleash refuses a whole report for one huge count, so one browser could spoil the counts of all others.
 const MAX_COUNT: u64 = 999_999_999;
 
 /// The JSON around a name, with the largest counts.

@@ -20,8 +20,8 @@ fn server(at: &'static EnvironmentRef, key: u8) -> Credential {
     (Claimant::Server(at, KeyId([key; 8])), Standing::Server)
 }
 
-fn visitor(standing: Standing) -> Credential {
-    (Claimant::Visitor(&SHOP, KeyId([9; 8])), standing)
+fn client_side(standing: Standing) -> Credential {
+    (Claimant::ClientSide(&SHOP, KeyId([9; 8])), standing)
 }
 
 fn source(host: usize, limit: usize) -> Source {
@@ -75,34 +75,34 @@ fn full_pending_pool_evicts_the_heaviest_address_and_then_the_oldest() {
 #[test]
 fn newcomers_without_credential_evict_no_slot() {
     let mut door = Door::new(LIMIT);
-    let known = door.fill(visitor(Standing::IdleVisitor));
+    let known = door.fill(client_side(Standing::IdleClientSide));
     for host in 0..100 {
         door.knock(source(host, LIMIT));
     }
     assert!(known.iter().all(|id| door.has_slot(*id)));
     assert_eq!(door.open(), LIMIT);
     Vec::from_iter(door.connections.keys().copied()).into_iter().for_each(|id| door.leave(id));
-    assert_eq!((door.open(), door.connections.len(), door.idle_visitors.len()), (0, 0, 0));
+    assert_eq!((door.open(), door.connections.len(), door.idle_client_side.len()), (0, 0, 0));
 }
 
 #[test]
-fn server_takes_the_slot_of_an_idle_visitor_even_above_its_share() {
+fn server_takes_the_slot_of_an_idle_client_side_sdk_even_above_its_share() {
     let mut door = Door::new(LIMIT);
-    let visitors = door.fill(visitor(Standing::IdleVisitor));
-    let (streaming, standing) = visitor(Standing::StreamingVisitor);
-    door.claim(visitors[0], streaming, standing);
+    let ids = door.fill(client_side(Standing::IdleClientSide));
+    let (streaming, standing) = client_side(Standing::StreamingClientSide);
+    door.claim(ids[0], streaming, standing);
     let servers = Vec::from_iter((0..SLOTS).map(|_| door.show(source(99, LIMIT), server(&SHOP, 2))));
     assert_eq!(servers.iter().filter(|id| door.has_slot(**id)).count(), SLOTS - 1);
-    assert_eq!(door.cancelled(|it| &it.displaced), visitors[1..]);
+    assert_eq!(door.cancelled(|it| &it.displaced), ids[1..]);
 }
 
 #[test]
-fn visitor_displaces_a_heavier_tenant_only_for_a_stream() {
+fn client_side_sdk_displaces_a_heavier_tenant_only_for_a_stream() {
     let mut door = Door::new(LIMIT);
     let leaked = door.fill(server(&BLOG, 2));
-    let id = door.show(source(99, LIMIT), visitor(Standing::IdleVisitor));
+    let id = door.show(source(99, LIMIT), client_side(Standing::IdleClientSide));
     assert_eq!(door.shortage(id), Some(Shortage::Node));
-    let (streaming, standing) = visitor(Standing::StreamingVisitor);
+    let (streaming, standing) = client_side(Standing::StreamingClientSide);
     door.claim(id, streaming, standing);
     assert_eq!((door.shortage(id), door.cancelled(|it| &it.displaced)), (None, vec![leaked[0]]));
 }
@@ -119,7 +119,7 @@ fn token_gets_a_bounded_share_of_a_full_node() {
 fn token_and_other_key_get_a_slot_at_the_address_of_a_flood() {
     let mut door = Door::new(1_000);
     let nat = source(1, LIMIT);
-    let elsewhere = door.show(source(2, LIMIT), visitor(Standing::IdleVisitor));
+    let elsewhere = door.show(source(2, LIMIT), client_side(Standing::IdleClientSide));
     for _ in 0..3 * LIMIT {
         door.show(nat, server(&SHOP, 2));
     }

@@ -5,7 +5,7 @@ use tokio::time::timeout;
 use super::proxies::{AS_SERVER, ask, proxy_header};
 use super::*;
 
-const AS_VISITOR: &str = "GET /as/visitor HTTP/1.1\r\nhost: a\r\n";
+const AS_CLIENT_SIDE: &str = "GET /as/visitor HTTP/1.1\r\nhost: a\r\n";
 
 async fn is_closed(socket: &mut TcpStream) -> bool {
     timeout(HEADER_TIMEOUT / 2, socket.read_to_end(&mut Vec::new())).await.is_ok()
@@ -36,18 +36,18 @@ async fn address_at_its_limit_loses_its_oldest_silent_connection() {
 }
 
 #[tokio::test]
-async fn visitor_without_slot_is_answered_and_closed() {
+async fn client_side_sdk_without_slot_is_answered_and_closed() {
     let served = start(|options| options.places = ConnectionLimits::new(2, 8)).await;
     let [mut first, mut second] = [served.connect().await, served.connect().await];
     for (socket, is_last) in [(&mut first, false), (&mut second, true)] {
-        let answer = ask(socket, AS_VISITOR).await;
+        let answer = ask(socket, AS_CLIENT_SIDE).await;
         assert!(answer.contains("200 OK") && answer.contains("connection: close") == is_last, "{answer}");
     }
     assert!(is_closed(&mut second).await);
 }
 
 #[tokio::test]
-async fn server_displaces_idle_visitor_on_http2() {
+async fn server_displaces_idle_client_side_sdk_on_http2() {
     let served = start(|options| options.places = ConnectionLimits::new(2, 8)).await;
     let (client, connection) = h2::client::handshake(served.connect().await).await.unwrap();
     let connection = tokio::spawn(connection);

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use crate::http::evaluation::ContextError;
 
-/// These count as missing if they are empty. All visitors with `userId=` would otherwise be one user.
+/// These count as missing if they are empty. All users with `userId=` would otherwise be one user.
 const NEVER_EMPTY: [&str; 4] = ["userId", "remoteAddress", "appName", "environment"];
 
 /// `userId=7&properties[plan]=pro`. A repeated name is a list.

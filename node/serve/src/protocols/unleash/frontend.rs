@@ -15,7 +15,7 @@ use crate::http::routes::{Methods, Route, Waits};
 use crate::http::{Call, Refusal};
 use crate::reads::evaluations;
 
-/// Fits the counts of a thousand features. It is less than a server may send, because any visitor can.
+/// Fits the counts of a thousand features. It is less than a server may send, because anyone can send it.
 const MAX_REPORT_BYTES: usize = 64 << 10;
 
 pub(super) const fn toggles_at(path: &'static str) -> Route {

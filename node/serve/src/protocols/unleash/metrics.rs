@@ -121,7 +121,7 @@ pub(super) async fn take(
     let coding = Coding::of(headers)?;
     let intake = &call.context.access.intake;
     let event_sender = match sender {
-        Sender::Browser => crate::events::Sender::Visitor,
+        Sender::Browser => crate::events::Sender::ClientSide,
         Sender::Server | Sender::UnleashEdge => call.context.access.sender_of(&reader),
     };
     let mut room = intake.reserve(reader.claimant(), call.from, event_sender);

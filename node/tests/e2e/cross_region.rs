@@ -54,11 +54,11 @@ fn agent_that_fails_over_keeps_its_stage_and_gets_a_stop() {
 }
 
 #[test]
-fn visitor_does_not_hold_the_stage_and_a_region_only_delays() {
+fn cross_region_client_does_not_hold_the_stage_and_a_region_only_delays() {
     let (cluster, key) = rolling_out("--bake 1s --confirm");
     let first = cluster.nodes[0].listen.grpc;
-    let mut visitor = cluster.spawn(&words(&format!("watch shop/live --endpoints r3={first} --token {key}")));
-    assert!(visitor.line().unwrap().contains("version 1"));
+    let mut watcher = cluster.spawn(&words(&format!("watch shop/live --endpoints r3={first} --token {key}")));
+    assert!(watcher.line().unwrap().contains("version 1"));
     cluster.publish(&document(2, true).to_string()).ok();
     until("the first stage waits only for its confirmation", || {
         let status = cluster.meridian(&words("rollout status shop/live")).ok();

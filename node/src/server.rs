@@ -195,7 +195,7 @@ async fn run_with(
     let handle = start_replication(&config, frontend.tls.peers(), listeners.peer).await?;
     let state = grpc::Backend::Member(handle.clone());
     let access = frontend.access(&config, &state);
-    let roster = RosterFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
+    let registry_file = RegistryFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
     let (events, last_use) = (access.events.clone(), access.auth.last_use().clone());
     peer_activity::respond_to_peers(&handle, events.clone(), last_use.clone());
     let replica = access.replica.clone();
@@ -250,7 +250,7 @@ async fn run_with(
         frontend.start_console_listener(&config, listener, &console, &tasks)?;
     }
     tasks.spawn("counters", Policy::Dispensable, saver.run(counter_errors, stopping.clone()));
-    tasks.spawn("roster", Policy::Dispensable, roster.close_on(stopping.clone()));
+    tasks.spawn("roster", Policy::Dispensable, registry_file.close_on(stopping.clone()));
     tasks.spawn("slo", Policy::Dispensable, keeper.run(stopping.clone()));
     tasks.spawn("prober", Policy::Dispensable, prober.run(probe_keys, stopping.clone()));
     tasks.spawn("vitals", Policy::Dispensable, host_status::run(vitals, handle.clone(), stopping.clone()));

@@ -45,7 +45,7 @@ pub use membership::change::{ChangeError, ListedMember, MembersChanged, Membersh
 pub use membership::leadership::TransferError;
 pub use membership::links::SLOW_SYNC_MS;
 pub use membership::public_port::PublicPort;
-pub use membership::roster::{Lag, Progress};
+pub use membership::view::{Lag, Progress};
 pub use meridian_proto::admin::node::Service as ServiceState;
 pub use network::acceptor::AddressFilter;
 pub use network::drill::{Drill, DrillError};

@@ -29,7 +29,6 @@ pub(crate) mod promotion;
 pub(crate) mod public_port;
 mod region_drain;
 pub(crate) mod repair;
-pub(crate) mod roster;
 pub(crate) mod rules;
 pub(crate) mod shared_settings;
 pub(crate) mod state_version;
@@ -37,6 +36,7 @@ pub(crate) mod state_version;
 mod testing;
 pub(crate) mod ticks;
 pub(crate) mod undrain;
+pub(crate) mod view;
 
 /// Bounds concurrent join requests, because the leader calls each joining node back.
 const MAX_CONCURRENT_JOINS: usize = 8;

@@ -9,12 +9,12 @@
 //! | `poller` | the polls of one session or address |
 //! | `client_id` | how a client names its process |
 //! | `agent` | an agent that follows this node, and its clients |
-//! | `roster` | the clients of one key that were lost or refused |
+//! | `registry` | the client registry: the clients of one key that were lost or refused |
 //! | `denied` | the clients whose credential is not valid |
-//! | `saved`, `roster_file` | the rosters across a restart |
-//! | `handover` | the rosters of an edge that stops |
+//! | `saved`, `registry_file` | the registries across a restart |
+//! | `handover` | the registries of an edge that stops |
 //! | `progress` | which clients of one key have a version |
-//! | `roll_call` | joins the rosters of all nodes, and finds the missing clients |
+//! | `roll_call` | joins the registries of all nodes, and finds the missing clients |
 //! | `history` | when the clients of a key have ended |
 //! | `baselines` | the baselines of all nodes, as the leader hands them out |
 //! | `names` | objects for which Statsig SDKs ask |
@@ -58,10 +58,10 @@ mod names;
 mod poller;
 mod progress;
 mod record;
+mod registry;
+mod registry_file;
 mod reports;
 mod roll_call;
-mod roster;
-mod roster_file;
 mod saved;
 
 pub use agent::{Permit, TrackedAgent};
@@ -76,20 +76,20 @@ pub use history::{WINDOW_MS, WINDOWS};
 pub use poller::{Holds, Poll};
 pub use progress::discount;
 pub use record::{Delivery, Report, SUDDEN_MS, UNKNOWN_VERSION};
+pub(crate) use registry::stable_hash;
+pub use registry::{MISSING_MS, REFUSED_MS, Refused, address_hash};
+pub use registry_file::RegistryFile;
 pub use roll_call::{Missing, SKEW_MS, roll_call};
-pub(crate) use roster::stable_hash;
-pub use roster::{MISSING_MS, REFUSED_MS, Refused, address_hash};
-pub use roster_file::RosterFile;
-pub use saved::SavedRosters;
+pub use saved::SavedRegistries;
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
 /// The counts of keys in one answer: those of about 5,000 keys. A rollout whose keys do not fit is held.
 const MAX_ANALYSIS_BYTES: usize = 256 << 10;
 
-/// The rosters in one answer: about 25,000 lost streams, or 50,000 new ones. An edge sends a quarter of that.
-const MAX_ROSTER_BYTES: usize = 1 << 20;
-const MAX_EDGE_ROSTER_BYTES: usize = 256 << 10;
+/// The registries in one answer: about 25,000 lost streams, or 50,000 new ones. An edge sends a quarter of that.
+const MAX_REGISTRY_BYTES: usize = 1 << 20;
+const MAX_EDGE_REGISTRY_BYTES: usize = 256 << 10;
 
 /// The environments with rejections in one answer, and those of one project.
 const MAX_REJECTIONS: usize = 100;
@@ -211,14 +211,14 @@ impl Uptake {
             loop {
                 ticks.tick().await;
                 let staleness = replica.staleness();
-                // These come first, so that no sign-off is ahead of the rosters that it has brought.
+                // These come first, so that no sign-off is ahead of the registries that it has brought.
                 let behind = self.edges.lock().ask(&questions);
                 let mut edges = vec![NodeUptake {
                     host: host.trim().to_owned(),
                     is_stale: !freshness.is_current(staleness),
                     staleness_ms: staleness.map(crate::millis),
                     traffic: Some(self.traffic.report(MAX_KEYS_OF_EDGE)),
-                    ..self.own(id, &questions, Some(MAX_EDGE_ROSTER_BYTES))
+                    ..self.own(id, &questions, Some(MAX_EDGE_REGISTRY_BYTES))
                 }];
                 let mut bytes = 0;
                 edges.extend(behind);
@@ -285,7 +285,7 @@ impl Uptake {
         let names = request.names.iter().flat_map(|asked| self.names.used(&asked.environment, &asked.ids));
         let traffic = request.with_traffic.then(|| self.traffic.report(MAX_KEYS_OF_MEMBER));
         let mut edges = self.edges.lock().ask(&request.questions);
-        let roster_bytes = request.with_rosters.then_some(MAX_ROSTER_BYTES);
+        let registry_bytes = request.with_rosters.then_some(MAX_REGISTRY_BYTES);
         if !request.with_rosters {
             edges.iter_mut().for_each(|edge| edge.denials.clear());
             edges.iter_mut().flat_map(|edge| &mut edge.versions).for_each(|counts| counts.roster = None);
@@ -294,7 +294,7 @@ impl Uptake {
             edges.iter_mut().for_each(|edge| edge.traffic = None);
         }
         UptakeResponse {
-            node: Some(NodeUptake { traffic, ..self.own(id, &request.questions, roster_bytes) }),
+            node: Some(NodeUptake { traffic, ..self.own(id, &request.questions, registry_bytes) }),
             names: names.collect(),
             edges,
             holds: self.holds.lock().clone(),
@@ -303,8 +303,8 @@ impl Uptake {
         }
     }
 
-    /// `roster_bytes` is the room for rosters, if they are wanted.
-    fn own(&self, id: u64, questions: &[UptakeQuestion], roster_bytes: Option<usize>) -> NodeUptake {
+    /// `registry_bytes` is the room for registries, if they are wanted.
+    fn own(&self, id: u64, questions: &[UptakeQuestion], registry_bytes: Option<usize>) -> NodeUptake {
         let view = self.catalog.view();
         let staged = |at: &EnvironmentRef| view.directory.environment(at)?.staged;
         let has_rollout = |at: &EnvironmentRef| staged(at).is_some();
@@ -334,18 +334,18 @@ impl Uptake {
                 });
                 let question =
                     UptakeQuestion { environment: environment.clone(), version: *version, trial: None };
-                let counts = match roster_bytes {
-                    Some(_) => self.clients.roster(&at, *version),
+                let counts = match registry_bytes {
+                    Some(_) => self.clients.progress_with_registry(&at, *version),
                     None => self.clients.progress(&at, *version),
                 };
                 let counts = VersionUptake { question: Some(question), serves, trial: analysis, ..counts };
                 Some(self.clients.discounted(counts))
             });
         let mut versions = Vec::from_iter(versions);
-        if let Some(mut bytes_left) = roster_bytes {
+        if let Some(mut bytes_left) = registry_bytes {
             // The smallest come first, so that a large fleet cuts only its own lists.
             versions.sort_by_cached_key(VersionUptake::encoded_len);
-            versions.iter_mut().for_each(|counts| progress::fit_roster(counts, &mut bytes_left));
+            versions.iter_mut().for_each(|counts| progress::fit_registry(counts, &mut bytes_left));
         }
         let rejections = self.rejections();
         let projects =
@@ -357,7 +357,7 @@ impl Uptake {
             streams: self.clients.open_streams(),
             versions,
             rejections: rejections.take(MAX_REJECTIONS).cloned().collect(),
-            denials: roster_bytes.map(|_| self.clients.denials()).unwrap_or_default(),
+            denials: registry_bytes.map(|_| self.clients.denials()).unwrap_or_default(),
             boot: self.boot,
             uptime_ms: self.clients.uptime_ms(),
             ..NodeUptake::default()

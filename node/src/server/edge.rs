@@ -13,7 +13,7 @@ use meridian_replication::platform;
 use meridian_serve::config::edge::UpstreamFiles;
 use meridian_serve::config::{Config, Edge};
 use meridian_serve::grpc;
-use meridian_serve::uptake::RosterFile;
+use meridian_serve::uptake::RegistryFile;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -111,11 +111,11 @@ pub(super) async fn run_with(
     let tasks = Supervisor::default();
     let stopping = tasks.stopping();
     tasks.spawn("admin listener", Policy::Essential, unless_stopping(stopping.clone(), admin));
-    // An agent saves no roster, because its applications usually restart with it.
+    // An agent saves no client registry, because its applications usually restart with it.
     if let Follower::Edge = follower {
         let has_run_before = access.replica.catalog().view().revision > 0;
-        let roster = RosterFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
-        tasks.spawn("roster", Policy::Dispensable, roster.close_on(access.uptake.signed_off.clone()));
+        let registry_file = RegistryFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
+        tasks.spawn("roster", Policy::Dispensable, registry_file.close_on(access.uptake.signed_off.clone()));
     }
     let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
     frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;

@@ -87,9 +87,9 @@ fn hung_agent_is_missing_after_a_restart_of_its_node_and_until_its_own() {
     let mut agent = cluster.agent(0, &cluster.endpoints(), key.trim());
     agent.start_ready();
     signal(agent.pid(), Signal::STOP);
-    let roster = cluster.nodes[0].data_dir.join("roster");
+    let registry_path = cluster.nodes[0].data_dir.join("roster");
     until("the node has saved the agent", || {
-        std::fs::read(&roster).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains("shop"))
+        std::fs::read(&registry_path).is_ok_and(|bytes| String::from_utf8_lossy(&bytes).contains("shop"))
     });
     cluster.nodes[0].kill();
     cluster.nodes[0].start_ready();
@@ -148,7 +148,7 @@ fn clients_of_edges_that_stop_are_missing_until_they_appear_elsewhere() {
 }
 
 #[test]
-fn edge_that_cannot_sign_off_holds_the_wait_and_keeps_its_roster() {
+fn edge_that_cannot_sign_off_holds_the_wait_and_keeps_its_registry() {
     let mut cluster = ManualCluster::seeded(1, ON);
     let key = run(&cluster, "key create shop/live").ok();
     let mut edge = start_edge(&cluster, 0, &cluster.endpoints());
@@ -191,7 +191,7 @@ fn agent_with_an_expired_key_is_missing_until_it_has_the_new_one() {
     assert!(!is_named());
 }
 
-/// No roster knows the agent, as it is 15 minutes after the end of its stream.
+/// No client registry knows the agent, as it is 15 minutes after the end of its stream.
 #[test]
 fn agent_with_a_rotated_key_stays_missing_after_the_revocation() {
     let cluster = ManualCluster::seeded(1, ON);
@@ -326,7 +326,7 @@ fn stop_for_all(cluster: &ManualCluster) -> CommandOutput {
     run(cluster, &format!("{STOP} --wait clients:100% --wait-for 1s"))
 }
 
-/// No roster knows these clients, as it is 15 minutes after the end of a stream.
+/// No client registry knows these clients, as it is 15 minutes after the end of a stream.
 #[test]
 fn client_that_asks_an_edge_with_an_expired_key_is_missing_until_the_revocation() {
     let cluster = ManualCluster::seeded(1, ON);

@@ -8,12 +8,12 @@ use crate::membership::change::{ChangeError, ListedMember, MembersChanged, Membe
 use crate::membership::execute::{self, Actor, ChangeRequest};
 use crate::membership::join;
 use crate::membership::leadership::{self, TransferError};
-use crate::membership::roster::Progress;
+use crate::membership::view::Progress;
 
 impl Handle {
     /// Lists the newest membership of this node by id. Empty until the node has one.
     pub fn members(&self) -> Vec<ListedMember> {
-        self.state.coordinator.roster().listed()
+        self.state.coordinator.membership_view().listed()
     }
 
     /// Whether the other members have just answered this node, so that none of them runs a recovered history.
@@ -31,7 +31,7 @@ impl Handle {
         if !self.state.raft.is_leader() {
             return BTreeMap::new();
         }
-        let mut members = self.state.coordinator.roster().members;
+        let mut members = self.state.coordinator.membership_view().members;
         members.remove(&self.node_id());
         members
     }

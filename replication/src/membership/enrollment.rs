@@ -15,7 +15,7 @@ use tokio::time::Instant;
 
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 use super::execute::{self, Actor, CLUSTER, ChangeLock, ChangeRequest, Step};
-use super::roster::Roster;
+use super::view::MembershipView;
 use super::{Coordinator, region_drain};
 use crate::network::certificate::cannot_vote;
 use crate::network::failure_detector::Silence;
@@ -75,7 +75,7 @@ pub(crate) async fn join(
 /// Removes a learner at its own request. Only an operator can remove a voter.
 pub(crate) async fn leave(cluster: &Arc<Coordinator>, caller: Caller) -> proto::LeaveResponse {
     let node_id = caller.node_id;
-    if cluster.roster().voters().contains(&node_id) {
+    if cluster.membership_view().voters().contains(&node_id) {
         let refused = format!("node {node_id} has a vote: remove it with `meridian member remove`");
         return proto::LeaveResponse { refused, try_again: false };
     }
@@ -99,7 +99,7 @@ async fn admit(
     if (node_id, member.incarnation) != (caller.node_id, caller.incarnation) {
         return Err(JoinError::Final("a node may only ask for itself".to_owned()));
     }
-    match classify(&cluster.roster(), cluster.catalog.view().directory.fleet(), node_id, &member)? {
+    match classify(&cluster.membership_view(), cluster.catalog.view().directory.fleet(), node_id, &member)? {
         Verdict::In => return Ok(()),
         Verdict::New => check_token(&request.token, &cluster.join.token_sha256, &member)?,
         // A member with the same data directory needs no token.
@@ -112,7 +112,7 @@ async fn admit(
     let state_version = verify_address(cluster, node_id, &member).await?;
     let deadline = Instant::now() + JOIN_TIMEOUT;
     let lock = execute::begin(cluster, deadline).await.map_err(later)?;
-    check_state_version(cluster, &lock.roster, node_id, state_version)?;
+    check_state_version(cluster, &lock.membership, node_id, state_version)?;
     let written = enter(cluster, lock, node_id, member, Actor::internal(CLUSTER), deadline).await?;
     written.map_err(later)
 }
@@ -139,11 +139,11 @@ pub(super) async fn add(
     };
     let (node_id, member, state_version) = identify_candidate(cluster, address).await.map_err(refused)?;
     let lock = execute::begin(cluster, deadline).await?;
-    check_state_version(cluster, &lock.roster, node_id, state_version).map_err(refused)?;
-    let verdict = classify(&lock.roster, cluster.catalog.view().directory.fleet(), node_id, &member)
+    check_state_version(cluster, &lock.membership, node_id, state_version).map_err(refused)?;
+    let verdict = classify(&lock.membership, cluster.catalog.view().directory.fleet(), node_id, &member)
         .map_err(refused)?;
     if validate_only {
-        let mut members = lock.roster.listed();
+        let mut members = lock.membership.listed();
         if verdict == Verdict::New {
             members.push(ListedMember { node_id, member, voter: false });
             members.sort_by_key(|listed| listed.node_id);
@@ -151,7 +151,7 @@ pub(super) async fn add(
         return Ok(MembersChanged { members, overridden: Vec::new() });
     }
     enter(cluster, lock, node_id, member, by, deadline).await.map_err(refused)??;
-    Ok(MembersChanged { members: cluster.roster().listed(), overridden: Vec::new() })
+    Ok(MembersChanged { members: cluster.membership_view().listed(), overridden: Vec::new() })
 }
 
 /// Updates the leader's own membership entry.
@@ -176,7 +176,7 @@ async fn enter(
     by: Actor,
     deadline: Instant,
 ) -> Result<Result<(), ChangeError>, JoinError> {
-    let verdict = classify(&lock.roster, cluster.catalog.view().directory.fleet(), node_id, &member)?;
+    let verdict = classify(&lock.membership, cluster.catalog.view().directory.fleet(), node_id, &member)?;
     let (change, note) = match verdict {
         Verdict::In => return Ok(Ok(())),
         Verdict::New => {
@@ -187,7 +187,7 @@ async fn enter(
                     cannot_vote(node_id)
                 )));
             }
-            region_drain::inherit(cluster, &lock.roster, node_id, &member.region)
+            region_drain::inherit(cluster, &lock.membership, node_id, &member.region)
                 .await
                 .map_err(JoinError::Retry)?;
             let note = format!("members: node {node_id} joined, {member}");
@@ -203,24 +203,29 @@ async fn enter(
 }
 
 /// Checks a node against the current and the retired members.
-fn classify(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Result<Verdict, JoinError> {
+fn classify(
+    membership: &MembershipView,
+    fleet: &Fleet,
+    node_id: u64,
+    member: &Member,
+) -> Result<Verdict, JoinError> {
     if fleet.retired_at_ms(node_id).is_some() {
         return Err(JoinError::Final(format!(
             "node {node_id} was removed from the cluster, and its id is not used again: start with a new node id and an \
              empty data directory (`meridian help replace-a-lost-node`)"
         )));
     }
-    let same_address = |(other, progress): &(&u64, &super::roster::Progress)| {
+    let same_address = |(other, progress): &(&u64, &super::view::Progress)| {
         **other != node_id && progress.member.peer_address == member.peer_address
     };
-    if let Some((other, _)) = roster.members.iter().find(same_address) {
+    if let Some((other, _)) = membership.members.iter().find(same_address) {
         return Err(JoinError::Final(format!(
             "the peer address {} is node {other}'s. If node {other} is lost, run `meridian member remove {other}`, and \
              start this node again (`meridian help replace-a-lost-node`). Otherwise check `advertise` and `node_id`",
             member.peer_address
         )));
     }
-    if let Some(progress) = roster.members.get(&node_id) {
+    if let Some(progress) = membership.members.get(&node_id) {
         let known = &progress.member;
         if known.incarnation != member.incarnation {
             return Err(JoinError::Final(format!(
@@ -237,7 +242,7 @@ fn classify(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Re
             )));
         }
         let now = known.moved_to(member);
-        check_room(roster, node_id, &now)?;
+        check_room(membership, node_id, &now)?;
         return Ok(if now == *known { Verdict::In } else { Verdict::Moved(now) });
     }
     let regions = &fleet.placement().regions;
@@ -251,19 +256,19 @@ fn classify(roster: &Roster, fleet: &Fleet, node_id: u64, member: &Member) -> Re
             region = member.region,
         )));
     }
-    check_room(roster, node_id, member)?;
+    check_room(membership, node_id, member)?;
     Ok(Verdict::New)
 }
 
 /// Refuses an entry that grows the membership into [`RESERVED_BYTES`].
-fn check_room(roster: &Roster, node_id: u64, member: &Member) -> Result<(), JoinError> {
+fn check_room(membership: &MembershipView, node_id: u64, member: &Member) -> Result<(), JoinError> {
     let bytes = |changes: &[_]| {
-        let membership = execute::largest_membership(roster, changes).map_err(JoinError::Retry)?;
-        Ok::<_, JoinError>(storable::membership_bytes(&membership))
+        let largest = execute::largest_membership(membership, changes).map_err(JoinError::Retry)?;
+        Ok::<_, JoinError>(storable::membership_bytes(&largest))
     };
     let after = bytes(&[ChangeMembers::SetNodes([(node_id, member.clone())].into())])?;
     if after + RESERVED_BYTES > MAX_MEMBERSHIP_BYTES && after > bytes(&[])? {
-        let members = roster.members.len();
+        let members = membership.members.len();
         return Err(JoinError::Final(format!(
             "the cluster is full with {members} members: remove one first"
         )));
@@ -368,12 +373,12 @@ async fn identify_candidate(cluster: &Coordinator, address: &str) -> Result<(u64
 /// Refuses a new node that could not apply the log.
 fn check_state_version(
     cluster: &Coordinator,
-    roster: &Roster,
+    membership: &MembershipView,
     node_id: u64,
     allowed: u32,
 ) -> Result<(), JoinError> {
     let (used, allowed) = (cluster.state_version(), allowed.max(1));
-    if allowed < used && !roster.members.contains_key(&node_id) {
+    if allowed < used && !membership.members.contains_key(&node_id) {
         return Err(JoinError::Final(format!(
             "the cluster uses state version {used}, and node {node_id} allows only {allowed}: upgrade the node, \
              and check its `max_state_version`"
@@ -389,13 +394,13 @@ fn unreached(cluster: &Coordinator, error: &IdentifyError) -> JoinError {
 /// Refuses a node whose membership shares no member with this cluster, because its log would be mistaken for
 /// ours. A node whose earlier join was never committed passes.
 fn check_same_cluster(cluster: &Coordinator, answer: &proto::IdentifyResponse) -> Result<(), JoinError> {
-    let roster = cluster.roster();
-    let known = roster.members.get(&answer.node_id);
+    let membership = cluster.membership_view();
+    let known = membership.members.get(&answer.node_id);
     if known.is_some_and(|progress| progress.member.incarnation == answer.incarnation.as_ref()) {
         return Ok(());
     }
     let shared = |member: &proto::Member| {
-        let known = roster.members.get(&member.id);
+        let known = membership.members.get(&member.id);
         known.is_some_and(|progress| {
             member.id != answer.node_id && progress.member.incarnation == member.incarnation.as_ref()
         })

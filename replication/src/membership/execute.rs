@@ -1,6 +1,6 @@
 //! Executes membership changes on the leader, one at a time.
 //!
-//! A change is decided on the roster in its [`ChangeLock`], and openraft refuses it if the membership has
+//! A change is decided on the membership view in its [`ChangeLock`], and openraft refuses it if the membership has
 //! changed since. A change continues after its caller is gone, because stopping in a joint configuration
 //! would leave two majorities required.
 
@@ -16,9 +16,9 @@ use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
-use super::roster::Roster;
 use super::rules::{self, Goal, RuleError};
 use super::shared_settings::{self, Comparison};
+use super::view::MembershipView;
 use super::{Coordinator, enrollment, leadership, list_ids};
 use crate::network::certificate::cannot_vote;
 use crate::network::failure_detector::Silence;
@@ -69,9 +69,9 @@ type Changes = ChangeMembers<u64, Member>;
 /// Keeps only the newer set of voters.
 const LEAVE_JOINT: Changes = ChangeMembers::AddVoterIds(BTreeSet::new());
 
-/// The exclusive right to change the membership, with the current roster.
+/// The exclusive right to change the membership, with the current view of it.
 pub(super) struct ChangeLock {
-    pub(super) roster: Roster,
+    pub(super) membership: MembershipView,
     guard: OwnedMutexGuard<()>,
 }
 
@@ -97,39 +97,43 @@ pub(crate) async fn change(
     }
     let mut lock = begin(cluster, deadline).await?;
     let retired = |node| cluster.retired_at_ms(node).is_some();
-    let goal = rules::goal(&lock.roster, retired, &change).map_err(refused)?;
-    let voters = lock.roster.voters();
+    let goal = rules::goal(&lock.membership, retired, &change).map_err(refused)?;
+    let voters = lock.membership.voters();
     if goal.voters != voters {
-        cluster.confirm(&mut lock.roster, &(&voters | &goal.voters), within / 2).await;
+        cluster.confirm(&mut lock.membership, &(&voters | &goal.voters), within / 2).await;
     }
-    let mut overridden = allowed(rules::violations(&lock.roster, &goal), force)?;
-    check_certificates(cluster, &lock.roster, &goal).await?;
-    overridden.extend(check_settings(cluster, &lock.roster, &goal, force).await?);
+    let mut overridden = allowed(rules::violations(&lock.membership, &goal), force)?;
+    check_certificates(cluster, &lock.membership, &goal).await?;
+    overridden.extend(check_settings(cluster, &lock.membership, &goal, force).await?);
     if !goal.never_joined.is_empty() && !validate_only {
         let retire = Mutation::Retire { nodes: goal.never_joined.iter().copied().collect() };
         let left = deadline.saturating_duration_since(Instant::now());
         cluster.raft.commit(&by.actor, &by.origin, retire, left).await.map_err(|_| ChangeError::Unknown)?;
     }
-    let changes = changes(&lock.roster, &goal);
+    let changes = changes(&lock.membership, &goal);
     if changes.is_empty() || validate_only {
-        return Ok(MembersChanged { members: preview(&lock.roster, &goal), overridden });
+        return Ok(MembersChanged { members: preview(&lock.membership, &goal), overridden });
     }
     let own_id = cluster.raft.id;
     if voters.contains(&own_id)
         && !goal.voters.contains(&own_id)
-        && let Some(successor) = successor(&lock.roster, &goal)
+        && let Some(successor) = successor(&lock.membership, &goal)
     {
         return Err(step_down(cluster, successor, deadline).await);
     }
     let note = note(&change, &overridden);
     let step = Step { changes, retain: goal.leaving.is_empty(), by, note };
     write(cluster, lock, step, deadline).await?;
-    Ok(MembersChanged { members: cluster.roster().listed(), overridden })
+    Ok(MembersChanged { members: cluster.membership_view().listed(), overridden })
 }
 
 /// Refuses to promote a node with the certificate of a learner, because the other voters would not talk to it.
-async fn check_certificates(cluster: &Coordinator, roster: &Roster, goal: &Goal) -> Result<(), ChangeError> {
-    for (node, progress) in &roster.members {
+async fn check_certificates(
+    cluster: &Coordinator,
+    membership: &MembershipView,
+    goal: &Goal,
+) -> Result<(), ChangeError> {
+    for (node, progress) in &membership.members {
         if progress.voter || !goal.voters.contains(node) {
             continue;
         }
@@ -146,13 +150,14 @@ async fn check_certificates(cluster: &Coordinator, roster: &Roster, goal: &Goal)
 /// Refuses to promote a node whose settings differ from this leader's. Returns the differences that `force` overrides.
 async fn check_settings(
     cluster: &Coordinator,
-    roster: &Roster,
+    membership: &MembershipView,
     goal: &Goal,
     force: bool,
 ) -> Result<Vec<String>, ChangeError> {
     let mut overridden = Vec::new();
     let mut refusals = Vec::new();
-    for (node, progress) in roster.members.iter().filter(|(node, it)| !it.voter && goal.voters.contains(node))
+    for (node, progress) in
+        membership.members.iter().filter(|(node, it)| !it.voter && goal.voters.contains(node))
     {
         match shared_settings::compare(cluster, *node, &progress.member.peer_address).await {
             Comparison::Equal => {}
@@ -182,10 +187,10 @@ fn allowed(violations: Vec<RuleError>, force: bool) -> Result<Vec<String>, Chang
 }
 
 /// Translates a goal for openraft. Empty if the goal is already reached.
-fn changes(roster: &Roster, goal: &Goal) -> Vec<Changes> {
-    let voters = roster.voters();
+fn changes(membership: &MembershipView, goal: &Goal) -> Vec<Changes> {
+    let voters = membership.voters();
     let mut changes = Vec::new();
-    let marked = roster.members.iter().filter_map(|(node, progress)| {
+    let marked = membership.members.iter().filter_map(|(node, progress)| {
         let member = Member { wants_vote: false, ..progress.member.clone() };
         if voters.contains(node) && goal.leaving.contains(node) {
             return Some((*node, Member { forget_after_ms: LEAVING, ..member }));
@@ -206,8 +211,8 @@ fn changes(roster: &Roster, goal: &Goal) -> Vec<Changes> {
     changes
 }
 
-fn preview(roster: &Roster, goal: &Goal) -> Vec<ListedMember> {
-    let staying = roster.listed().into_iter().filter(|listed| !goal.leaving.contains(&listed.node_id));
+fn preview(membership: &MembershipView, goal: &Goal) -> Vec<ListedMember> {
+    let staying = membership.listed().into_iter().filter(|listed| !goal.leaving.contains(&listed.node_id));
     let after = staying.map(|mut listed| {
         listed.voter = goal.voters.contains(&listed.node_id);
         listed.member.wants_vote &= !goal.stay_learners.contains(&listed.node_id);
@@ -231,8 +236,8 @@ fn note(change: &MembershipChange, overridden: &[String]) -> String {
 }
 
 /// Picks the responding voter with the longest log among those that keep their vote.
-fn successor(roster: &Roster, goal: &Goal) -> Option<u64> {
-    let staying = goal.voters.iter().filter_map(|node| Some((*node, roster.members.get(node)?)));
+fn successor(membership: &MembershipView, goal: &Goal) -> Option<u64> {
+    let staying = goal.voters.iter().filter_map(|node| Some((*node, membership.members.get(node)?)));
     let staying = staying.filter(|(_, progress)| progress.voter && progress.answers);
     staying.min_by_key(|(_, progress)| progress.behind.entries).map(|(node, _)| node)
 }
@@ -264,20 +269,22 @@ pub(super) async fn begin(cluster: &Arc<Coordinator>, deadline: Instant) -> Resu
     }
     let guard = timeout_at(deadline, cluster.changing.clone().lock_owned()).await;
     let guard = guard.map_err(|_| ChangeError::Busy)?;
-    let roster = settled(cluster, deadline).await?;
-    let lock = ChangeLock { roster, guard };
-    if !lock.roster.joint {
+    let membership = settled(cluster, deadline).await?;
+    let lock = ChangeLock { membership, guard };
+    if !lock.membership.joint {
         return Ok(lock);
     }
-    let step = finishing(&lock.roster);
+    let step = finishing(&lock.membership);
     let guard = write(cluster, lock, step, deadline).await?;
-    Ok(ChangeLock { roster: settled(cluster, deadline).await?, guard })
+    Ok(ChangeLock { membership: settled(cluster, deadline).await?, guard })
 }
 
 /// Leaves the joint configuration of a lost leader. Outgoing voters become learners unless they are [`LEAVING`].
-fn finishing(roster: &Roster) -> Step {
-    let removes =
-        roster.members.values().any(|progress| progress.voter && progress.member.forget_after_ms == LEAVING);
+fn finishing(membership: &MembershipView) -> Step {
+    let removes = membership
+        .members
+        .values()
+        .any(|progress| progress.voter && progress.member.forget_after_ms == LEAVING);
     Step {
         changes: vec![LEAVE_JOINT],
         retain: !removes,
@@ -291,18 +298,18 @@ pub(crate) const CLUSTER: &str = "cluster";
 
 /// Waits until the membership is committed and this leader has applied all earlier entries, so that it knows
 /// every retired node.
-async fn settled(cluster: &Coordinator, deadline: Instant) -> Result<Roster, ChangeError> {
+async fn settled(cluster: &Coordinator, deadline: Instant) -> Result<MembershipView, ChangeError> {
     loop {
         if !cluster.raft.is_leader() {
             return Err(not_leader(cluster));
         }
-        let roster = cluster.roster();
+        let membership = cluster.membership_view();
         // Compares leaders, because two of them can share a term.
         let applied_own_entry = cluster.raft.with_metrics(|metrics| {
             metrics.last_applied.is_some_and(|applied| applied.leader_id == metrics.vote.leader_id)
         });
-        if !roster.uncommitted && applied_own_entry {
-            return Ok(roster);
+        if !membership.uncommitted && applied_own_entry {
+            return Ok(membership);
         }
         if Instant::now() + SETTLE_INTERVAL > deadline {
             return Err(ChangeError::Busy);
@@ -319,19 +326,20 @@ pub(super) async fn write(
     deadline: Instant,
 ) -> Result<OwnedMutexGuard<()>, ChangeError> {
     // A step that only removes learners or leaves a joint configuration makes the membership smaller.
-    if step.changes.iter().any(|change| !matches!(change, Changes::RemoveNodes(_))) && !lock.roster.joint {
-        let checked = largest_membership(&lock.roster, &step.changes)
+    if step.changes.iter().any(|change| !matches!(change, Changes::RemoveNodes(_))) && !lock.membership.joint
+    {
+        let checked = largest_membership(&lock.membership, &step.changes)
             .and_then(|largest| storable::check(Proposal::Membership(&largest)));
         checked.map_err(|why| ChangeError::Refused(vec![why]))?;
     }
     let cluster = cluster.clone();
     let written = tokio::spawn(async move {
-        let ChangeLock { roster, guard } = lock;
+        let ChangeLock { membership, guard } = lock;
         let Step { changes, retain, by, note } = step;
         let engine = cluster.raft.engine().map_err(|_| not_leader(&cluster))?;
-        match commit(&engine, roster.log_id, changes, retain).await {
+        match commit(&engine, membership.log_id, changes, retain).await {
             Ok(()) => tracing::info!(actor = by.actor, "{note}"),
-            Err(error) => return Err(failed(&cluster, &roster, error)),
+            Err(error) => return Err(failed(&cluster, &membership, error)),
         }
         write_note(&cluster, by, note).await;
         Ok(guard)
@@ -362,10 +370,13 @@ async fn commit(
 }
 
 /// The largest membership on the way of these changes: the joint one if the voters change.
-pub(super) fn largest_membership(roster: &Roster, changes: &[Changes]) -> Result<Membership, String> {
+pub(super) fn largest_membership(
+    membership: &MembershipView,
+    changes: &[Changes],
+) -> Result<Membership, String> {
     let mut nodes: BTreeMap<_, _> =
-        roster.members.iter().map(|(id, progress)| (*id, progress.member.clone())).collect();
-    let mut voters = vec![roster.voters()];
+        membership.members.iter().map(|(id, progress)| (*id, progress.member.clone())).collect();
+    let mut voters = vec![membership.voters()];
     for change in changes {
         match change {
             Changes::AddNodes(set) | Changes::SetNodes(set) => nodes.extend(set.clone()),
@@ -379,12 +390,12 @@ pub(super) fn largest_membership(roster: &Roster, changes: &[Changes]) -> Result
 
 fn failed(
     cluster: &Coordinator,
-    roster: &Roster,
+    membership: &MembershipView,
     error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>,
 ) -> ChangeError {
     tracing::warn!(%error, "the members did not change, or not to the end");
     // An entry was appended, so it may still be committed.
-    if cluster.roster().log_id != roster.log_id {
+    if cluster.membership_view().log_id != membership.log_id {
         return ChangeError::Unknown;
     }
     match error {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use meridian_model::fleet::{Fleet, NodeId};
 
-use super::roster::Roster;
+use super::view::MembershipView;
 use super::{Coordinator, list_ids, placement};
 use crate::error::Leader;
 use crate::network::failure_detector::Silence;
@@ -41,15 +41,16 @@ pub(crate) async fn transfer(
         return Ok(own_id);
     }
     // A target that the operator names may be late, because the probe waits for it.
-    let roster = cluster.roster_within(if to.is_some() { Silence::Tolerated } else { Silence::Usual });
+    let membership =
+        cluster.membership_view_within(if to.is_some() { Silence::Tolerated } else { Silence::Usual });
     let view = cluster.catalog.view();
     let fleet = view.directory.fleet();
     let to = match to {
-        Some(to) => match ineligible(to, &roster, fleet) {
+        Some(to) => match ineligible(to, &membership, fleet) {
             Some(why) => return Err(TransferError::Refused(why)),
             None => to,
         },
-        None => placement::successors(own_id, &roster, fleet).next().ok_or_else(|| {
+        None => placement::successors(own_id, &membership, fleet).next().ok_or_else(|| {
             TransferError::Refused(
                 "no other voter answers, has the log and is in service: see the cluster's status".to_owned(),
             )
@@ -59,9 +60,12 @@ pub(crate) async fn transfer(
 }
 
 /// Returns the reason why a node cannot lead now, with the remedy.
-fn ineligible(node: NodeId, roster: &Roster, fleet: &Fleet) -> Option<String> {
-    let Some(progress) = roster.members.get(&node) else {
-        return Some(format!("node {node} is not a member: members are {}", list_ids(roster.members.keys())));
+fn ineligible(node: NodeId, membership: &MembershipView, fleet: &Fleet) -> Option<String> {
+    let Some(progress) = membership.members.get(&node) else {
+        return Some(format!(
+            "node {node} is not a member: members are {}",
+            list_ids(membership.members.keys())
+        ));
     };
     if !progress.voter {
         Some(format!("node {node} is a learner: promote it first"))
@@ -110,12 +114,12 @@ pub(crate) async fn leave(cluster: &Coordinator) {
         return;
     }
     let own_id = cluster.raft.id;
-    let roster = cluster.roster();
+    let membership = cluster.membership_view();
     let view = cluster.catalog.view();
-    let others = roster.members.iter().filter(|(node, progress)| **node != own_id && progress.voter);
+    let others = membership.members.iter().filter(|(node, progress)| **node != own_id && progress.voter);
     let longest = others.min_by_key(|(_, progress)| progress.behind.entries).map(|(node, _)| *node);
     let deadline = Instant::now() + LEAVE_TIMEOUT.max(2 * cluster.raft.lease());
-    for to in placement::successors(own_id, &roster, view.directory.fleet()).chain(longest) {
+    for to in placement::successors(own_id, &membership, view.directory.fleet()).chain(longest) {
         match transfer_to(cluster, to, deadline.saturating_duration_since(Instant::now())).await {
             Ok(_) => return,
             // Try the next candidate.
@@ -128,14 +132,14 @@ pub(crate) async fn leave(cluster: &Coordinator) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::roster::Lag;
-    use crate::membership::testing::{fleet, roster};
+    use crate::membership::testing::{fleet, membership};
+    use crate::membership::view::Lag;
 
     #[test]
     fn transfer_to_ineligible_node_names_reason() {
-        let mut roster = roster("abcdef", "");
-        let mut alter = |node: u64, change: fn(&mut crate::membership::roster::Progress)| {
-            roster.members.entry(node).and_modify(change);
+        let mut membership = membership("abcdef", "");
+        let mut alter = |node: u64, change: fn(&mut crate::membership::view::Progress)| {
+            membership.members.entry(node).and_modify(change);
         };
         alter(3, |progress| progress.voter = false);
         alter(4, |progress| progress.answers = false);
@@ -150,7 +154,7 @@ mod tests {
             (7, Some("not a member: members are 1, 2, 3, 4, 5, 6")),
         ];
         for (node, expected) in cases {
-            let why = ineligible(node, &roster, &fleet);
+            let why = ineligible(node, &membership, &fleet);
             match expected {
                 None => assert_eq!(why, None, "node {node}"),
                 Some(text) => {

@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 use meridian_model::fleet::{Fleet, NodeId};
 
 use super::links::Eligibility;
-use super::roster::Roster;
+use super::view::MembershipView;
 use super::{Coordinator, leadership};
 use crate::time::ticker;
 
@@ -37,8 +37,12 @@ pub(crate) struct Transfer {
 }
 
 /// Lists the voters that could take over from `own_id`, best first.
-pub(crate) fn successors(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> impl Iterator<Item = NodeId> {
-    let others = roster.available(fleet).filter(|(node, progress)| **node != own_id && progress.voter);
+pub(crate) fn successors(
+    own_id: NodeId,
+    membership: &MembershipView,
+    fleet: &Fleet,
+) -> impl Iterator<Item = NodeId> {
+    let others = membership.available(fleet).filter(|(node, progress)| **node != own_id && progress.voter);
     let mut others: Vec<_> = others
         .map(|(node, progress)| (progress.eligibility, rank(&progress.member.region, fleet), *node))
         .collect();
@@ -47,23 +51,23 @@ pub(crate) fn successors(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> impl
 }
 
 /// Returns the transfer that the leader `own_id` should make, if any.
-pub(crate) fn decide(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> Option<Transfer> {
-    if roster.is_changing() {
+pub(crate) fn decide(own_id: NodeId, membership: &MembershipView, fleet: &Fleet) -> Option<Transfer> {
+    if membership.is_changing() {
         return None;
     }
     if fleet.drained_since_ms(own_id).is_some() {
-        return urgent(own_id, roster, fleet);
+        return urgent(own_id, membership, fleet);
     }
-    let to = successors(own_id, roster, fleet)
-        .find(|to| roster.members[to].eligibility == Eligibility::Eligible)?;
-    let rank_of = |node: NodeId| Some(rank(&roster.members.get(&node)?.member.region, fleet));
+    let to = successors(own_id, membership, fleet)
+        .find(|to| membership.members[to].eligibility == Eligibility::Eligible)?;
+    let rank_of = |node: NodeId| Some(rank(&membership.members.get(&node)?.member.region, fleet));
     (rank_of(to)? < rank_of(own_id)?).then_some(Transfer { to, urgent: false })
 }
 
 /// Also takes a voter that backs off, because this leader must leave.
-fn urgent(own_id: NodeId, roster: &Roster, fleet: &Fleet) -> Option<Transfer> {
-    let to = successors(own_id, roster, fleet)
-        .find(|to| roster.members[to].eligibility != Eligibility::Blocked)?;
+fn urgent(own_id: NodeId, membership: &MembershipView, fleet: &Fleet) -> Option<Transfer> {
+    let to = successors(own_id, membership, fleet)
+        .find(|to| membership.members[to].eligibility != Eligibility::Blocked)?;
     Some(Transfer { to, urgent: true })
 }
 
@@ -132,22 +136,22 @@ fn wanted_transfer(cluster: &Coordinator) -> Option<Transfer> {
     if fleet.placement().regions.is_empty() && !is_drained && outliers.is_empty() {
         return None;
     }
-    let mut roster = cluster.roster();
+    let mut membership = cluster.membership_view();
     if !is_drained {
         // A voter with a wrong clock would hand leadership back.
-        roster.members.retain(|node, _| !outliers.contains(node));
-        if outliers.contains(&own_id) && !roster.is_changing() {
-            return urgent(own_id, &roster, fleet);
+        membership.members.retain(|node, _| !outliers.contains(node));
+        if outliers.contains(&own_id) && !membership.is_changing() {
+            return urgent(own_id, &membership, fleet);
         }
     }
-    decide(own_id, &roster, fleet)
+    decide(own_id, &membership, fleet)
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::roster::{Lag, Progress};
-    use crate::membership::testing::{fleet, roster};
+    use crate::membership::testing::{fleet, membership};
+    use crate::membership::view::{Lag, Progress};
 
     fn transfer(to: NodeId, urgent: bool) -> Option<Transfer> {
         Some(Transfer { to, urgent })
@@ -169,11 +173,11 @@ mod tests {
                 |progress| progress.behind = Lag { entries: 9_999, bytes: 0 },
             ];
             for flaw in flaws {
-                let mut roster = roster("abcc", "");
+                let mut membership = membership("abcc", "");
                 for node in ineligible {
-                    roster.members.entry(*node).and_modify(flaw);
+                    membership.members.entry(*node).and_modify(flaw);
                 }
-                let decided = decide(own_id, &roster, &fleet(regions, drained));
+                let decided = decide(own_id, &membership, &fleet(regions, drained));
                 assert_eq!(
                     decided, expected,
                     "{regions:?} drained {drained:?} unfit {ineligible:?} led by {own_id}"
@@ -207,26 +211,26 @@ mod tests {
 
     #[test]
     fn voter_that_backs_off_takes_over_only_from_a_leader_that_must_leave() {
-        let mut roster = roster("abc", "");
-        roster.members.entry(1).and_modify(|progress| progress.eligibility = Eligibility::BackingOff);
-        assert_eq!(decide(2, &roster, &fleet(&["a"], &[])), None);
-        assert_eq!(decide(2, &roster, &fleet(&["a"], &[2])), transfer(3, true));
-        assert_eq!(decide(2, &roster, &fleet(&["a"], &[2, 3])), transfer(1, true));
+        let mut membership = membership("abc", "");
+        membership.members.entry(1).and_modify(|progress| progress.eligibility = Eligibility::BackingOff);
+        assert_eq!(decide(2, &membership, &fleet(&["a"], &[])), None);
+        assert_eq!(decide(2, &membership, &fleet(&["a"], &[2])), transfer(3, true));
+        assert_eq!(decide(2, &membership, &fleet(&["a"], &[2, 3])), transfer(1, true));
     }
 
     #[test]
     fn placement_waits_during_membership_change() {
-        let settled = roster("abc", "");
+        let settled = membership("abc", "");
         let fleet = fleet(&["a"], &[]);
         assert_eq!(decide(2, &settled, &fleet), transfer(1, false));
-        assert_eq!(decide(2, &Roster { joint: true, ..settled.clone() }, &fleet), None);
-        assert_eq!(decide(2, &Roster { uncommitted: true, ..settled }, &fleet), None);
+        assert_eq!(decide(2, &MembershipView { joint: true, ..settled.clone() }, &fleet), None);
+        assert_eq!(decide(2, &MembershipView { uncommitted: true, ..settled }, &fleet), None);
     }
 
     /// Each target ranks better than its leader, so transfers cannot form a cycle.
     #[test]
     fn placement_converges_after_one_transfer() {
-        let roster = roster("abcca", "");
+        let membership = membership("abcca", "");
         let orders: [&[&str]; 5] = [&[], &["a"], &["c", "a"], &["b", "c", "a"], &["x", "c"]];
         for regions in orders {
             for drained in 0..32u64 {
@@ -235,7 +239,7 @@ mod tests {
                 for start in 1..=5 {
                     let mut leader = start;
                     let mut moves = 0;
-                    while let Some(transfer) = decide(leader, &roster, &fleet) {
+                    while let Some(transfer) = decide(leader, &membership, &fleet) {
                         leader = transfer.to;
                         moves += 1;
                         assert!(moves <= 1, "{regions:?} drained {drained:?} from {start}");

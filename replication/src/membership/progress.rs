@@ -109,11 +109,11 @@ async fn step_down(cluster: &Coordinator, stall: Stall) -> Option<()> {
 }
 
 fn successor(cluster: &Coordinator, stall: Stall) -> Option<u64> {
-    let roster = cluster.roster();
+    let membership = cluster.membership_view();
     let view = cluster.catalog.view();
     let fleet = view.directory.fleet();
     let links = cluster.links.lock();
-    let better = roster.members.iter().filter(|(node, progress)| {
+    let better = membership.members.iter().filter(|(node, progress)| {
         // No probe shows why commits are late. If they are late under each leader, the lead must not go round.
         let has_failed_too = stall == Stall::NoCommit && progress.eligibility == Eligibility::BackingOff;
         // The followers' ports are not tried while only the leader's descriptors are at fault.

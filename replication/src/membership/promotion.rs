@@ -12,8 +12,8 @@ use tokio::time::Instant;
 
 use super::change::{ChangeError, MembershipChange};
 use super::execute::{self, Actor, CLUSTER, ChangeRequest};
-use super::roster::Roster;
 use super::shared_settings::{self, Comparison};
+use super::view::MembershipView;
 use super::{Coordinator, rules};
 use crate::time::ticker;
 
@@ -42,16 +42,16 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
         if !cluster.raft.is_leader() {
             continue;
         }
-        let mut roster = cluster.roster();
-        obstacles.retain(|node, _| roster.members.get(node).is_some_and(|progress| !progress.voter));
+        let mut membership = cluster.membership_view();
+        obstacles.retain(|node, _| membership.members.get(node).is_some_and(|progress| !progress.voter));
         for (node, _) in
             obstacles.iter().filter(|(_, obstacle)| obstacle.seen_at.elapsed() < RECHECK_INTERVAL)
         {
-            roster.members.entry(*node).and_modify(|progress| progress.member.wants_vote = false);
+            membership.members.entry(*node).and_modify(|progress| progress.member.wants_vote = false);
         }
-        let nodes = next(&roster, cluster.catalog.view().directory.fleet());
+        let nodes = next(&membership, cluster.catalog.view().directory.fleet());
         // Promoting no node finishes the joint configuration that an earlier leader left.
-        let Some(nodes) = nodes.or(roster.joint.then(Vec::new)) else { continue };
+        let Some(nodes) = nodes.or(membership.joint.then(Vec::new)) else { continue };
         let request = ChangeRequest::automatic(MembershipChange::Promote(nodes.clone()), CLUSTER);
         match execute::change(&cluster, request, CHANGE_TIMEOUT).await {
             Ok(_) | Err(ChangeError::NotLeader { .. } | ChangeError::Stopping) => {}
@@ -81,9 +81,9 @@ async fn note_obstacle(cluster: &Coordinator, node: u64, obstacles: &mut BTreeMa
 }
 
 /// Picks one or two learners whose promotion violates no rule.
-fn next(roster: &Roster, fleet: &Fleet) -> Option<Vec<u64>> {
+fn next(membership: &MembershipView, fleet: &Fleet) -> Option<Vec<u64>> {
     let waiting =
-        roster.available(fleet).filter(|(_, progress)| progress.member.wants_vote && !progress.voter);
+        membership.available(fleet).filter(|(_, progress)| progress.member.wants_vote && !progress.voter);
     let waiting: Vec<u64> = waiting.map(|(node, _)| *node).take(MAX_CANDIDATES).collect();
     let alone = waiting.iter().map(|node| vec![*node]);
     let pairs = waiting.iter().enumerate().flat_map(|(at, one)| {
@@ -91,27 +91,27 @@ fn next(roster: &Roster, fleet: &Fleet) -> Option<Vec<u64>> {
         others.map(|other| vec![*one, *other])
     });
     alone.chain(pairs).find(|nodes| {
-        let goal = rules::goal(roster, |_| false, &MembershipChange::Promote(nodes.clone()));
-        goal.is_ok_and(|goal| rules::violations(roster, &goal).is_empty())
+        let goal = rules::goal(membership, |_| false, &MembershipChange::Promote(nodes.clone()));
+        goal.is_ok_and(|goal| rules::violations(membership, &goal).is_empty())
     })
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::membership::roster::Lag;
-    use crate::membership::testing::{fleet, roster};
+    use crate::membership::testing::{fleet, membership};
+    use crate::membership::view::Lag;
 
     /// Each letter is the region of one member. Ids start at 1.
     fn check(voters: &str, waiting: &str, lagging: &[u64], drained: &[u64], promoted: Option<&[u64]>) {
-        let mut roster = roster(voters, waiting);
-        for (node, progress) in &mut roster.members {
+        let mut membership = membership(voters, waiting);
+        for (node, progress) in &mut membership.members {
             progress.member.wants_vote = true;
             if lagging.contains(node) {
                 progress.behind = Lag { entries: 1 << 20, bytes: 1 << 30 };
             }
         }
-        let next = next(&roster, &fleet(&[], drained));
+        let next = next(&membership, &fleet(&[], drained));
         assert_eq!(
             next.as_deref(),
             promoted,

@@ -19,7 +19,7 @@ use openraft::Instant as _;
 use super::Coordinator;
 use super::change::{ChangeError, MembershipChange};
 use super::execute::{self, Actor, ChangeRequest};
-use super::roster::Roster;
+use super::view::MembershipView;
 use crate::raft::quorum_age;
 use crate::time::ticker;
 
@@ -53,7 +53,7 @@ struct Loss {
 
 struct Observation<'a> {
     own_id: NodeId,
-    roster: &'a Roster,
+    membership: &'a MembershipView,
     fleet: &'a Fleet,
     led_for: Duration,
     /// The time since each node's last response, or since this leader first saw it.
@@ -64,11 +64,11 @@ struct Observation<'a> {
 
 /// Picks a learner to remove, and returns it with its silence.
 fn expired_learner(observation: &Observation<'_>) -> Option<(NodeId, Duration)> {
-    let Observation { roster, fleet, led_for, silences, regions, .. } = observation;
-    if roster.is_changing() {
+    let Observation { membership, fleet, led_for, silences, regions, .. } = observation;
+    if membership.is_changing() {
         return None;
     }
-    let gone = roster.members.iter().filter_map(|(node, progress)| {
+    let gone = membership.members.iter().filter_map(|(node, progress)| {
         let bound = Duration::from_millis(progress.member.forget_after_ms?);
         let silence = *silences.get(node)?;
         let observed = silence.min(*led_for).min(*regions.get(&progress.member.region)?);
@@ -81,12 +81,12 @@ fn expired_learner(observation: &Observation<'_>) -> Option<(NodeId, Duration)> 
 
 /// Picks the voter that has been silent the longest, if one is due for replacement.
 fn decide(observation: &Observation<'_>) -> Option<Loss> {
-    let Observation { own_id, roster, fleet, led_for, silences, .. } = observation;
+    let Observation { own_id, membership, fleet, led_for, silences, .. } = observation;
     let bound = Duration::from_millis(fleet.placement().repair_after_ms?);
-    let voters = roster.members.iter().filter(|(_, progress)| progress.voter);
+    let voters = membership.members.iter().filter(|(_, progress)| progress.voter);
     let (count, answering) =
         (voters.clone().count(), voters.clone().filter(|(_, progress)| progress.answers).count());
-    if *led_for < bound || count < MIN_VOTERS || answering * 2 <= count || roster.is_changing() {
+    if *led_for < bound || count < MIN_VOTERS || answering * 2 <= count || membership.is_changing() {
         return None;
     }
     let silent = voters.filter_map(|(node, progress)| {
@@ -100,7 +100,7 @@ fn decide(observation: &Observation<'_>) -> Option<Loss> {
     // The lower id wins a tie.
     let (_, lost, progress) = silent.max_by_key(|(silence, node, _)| (*silence, std::cmp::Reverse(*node)))?;
     let region = &progress.member.region;
-    let learners = roster.available(fleet).filter(|(_, progress)| !progress.voter);
+    let learners = membership.available(fleet).filter(|(_, progress)| !progress.voter);
     let mut candidates: Vec<_> = learners
         .map(|(node, progress)| (progress.member.region != *region, !progress.member.wants_vote, *node))
         .collect();
@@ -127,7 +127,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
             tenure.observing_since = Instant::now();
             tenure.unheard.clear();
         }
-        tenure.regions.observe(&cluster.roster(), Instant::now());
+        tenure.regions.observe(&cluster.membership_view(), Instant::now());
         if tenure.next_step <= Instant::now() {
             tenure.step().await;
         }
@@ -139,8 +139,8 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
 struct AnsweringRegions(BTreeMap<String, Instant>);
 
 impl AnsweringRegions {
-    fn observe(&mut self, roster: &Roster, now: Instant) {
-        let answering = roster.members.values().filter(|progress| progress.answers);
+    fn observe(&mut self, membership: &MembershipView, now: Instant) {
+        let answering = membership.members.values().filter(|progress| progress.answers);
         let regions = answering.map(|progress| &progress.member.region);
         self.0 = regions.map(|region| (region.clone(), *self.0.get(region).unwrap_or(&now))).collect();
     }
@@ -184,10 +184,10 @@ impl<'a> Tenure<'a> {
             Some(at) => (node, at.elapsed()),
             None => (node, self.unheard.entry(node).or_insert_with(Instant::now).elapsed()),
         });
-        let (roster, view) = (self.cluster.roster(), self.cluster.catalog.view());
+        let (membership, view) = (self.cluster.membership_view(), self.cluster.catalog.view());
         let observation = Observation {
             own_id: self.cluster.raft.id,
-            roster: &roster,
+            membership: &membership,
             fleet: view.directory.fleet(),
             led_for: self.observing_since.elapsed(),
             silences: silences.collect(),
@@ -267,14 +267,14 @@ mod tests {
     use meridian_model::Mutation;
 
     use super::*;
-    use crate::membership::roster::{Lag, Progress};
-    use crate::membership::testing::{fleet, fleet_after, roster};
+    use crate::membership::testing::{fleet, fleet_after, membership};
+    use crate::membership::view::{Lag, Progress};
 
     const BOUND: Duration = Duration::from_secs(60);
 
     /// A healthy cluster: three voters led by node 1, and a learner in each region.
     struct Case {
-        roster: Roster,
+        membership: MembershipView,
         led_for: Duration,
         silences: BTreeMap<NodeId, Duration>,
         repair_after: Option<Duration>,
@@ -286,7 +286,7 @@ mod tests {
     impl Case {
         fn new() -> Self {
             Self {
-                roster: roster("abc", "abc"),
+                membership: membership("abc", "abc"),
                 led_for: BOUND * 10,
                 silences: (2..=6).map(|node| (node, Duration::ZERO)).collect(),
                 repair_after: Some(BOUND),
@@ -296,7 +296,7 @@ mod tests {
         }
 
         fn progress(mut self, node: NodeId, change: impl FnOnce(&mut Progress)) -> Self {
-            self.roster.members.entry(node).and_modify(change);
+            self.membership.members.entry(node).and_modify(change);
             self
         }
 
@@ -311,8 +311,14 @@ mod tests {
             let fleet = fleet_after(&[], self.repair_after.map(crate::time::millis), drain);
             let (led_for, silences) = (self.led_for, self.silences);
             let regions = BTreeMap::new();
-            let observation =
-                Observation { own_id: 1, roster: &self.roster, fleet: &fleet, led_for, silences, regions };
+            let observation = Observation {
+                own_id: 1,
+                membership: &self.membership,
+                fleet: &fleet,
+                led_for,
+                silences,
+                regions,
+            };
             let decided = decide(&observation).map(|loss| (loss.lost, loss.candidates));
             assert_eq!(decided, expected.map(|(lost, candidates)| (lost, candidates.to_vec())));
         }
@@ -339,20 +345,20 @@ mod tests {
     #[test]
     fn ephemeral_learner_is_removed_after_silence() {
         let check = |case: Case, expected: Option<NodeId>| {
-            let Case { roster, led_for, silences, drained, returned, .. } = case;
+            let Case { membership, led_for, silences, drained, returned, .. } = case;
             let fleet = fleet(&[], &drained);
             let began = Instant::now();
             let now = began + led_for;
             let mut regions = AnsweringRegions::default();
-            regions.observe(&roster, began);
+            regions.observe(&membership, began);
             if let Some(ago) = returned {
-                regions.observe(&Roster::default(), began);
-                regions.observe(&roster, now - ago);
+                regions.observe(&MembershipView::default(), began);
+                regions.observe(&membership, now - ago);
             }
-            regions.observe(&roster, now);
+            regions.observe(&membership, now);
             let regions = regions.ages(now);
             let observation =
-                Observation { own_id: 1, roster: &roster, fleet: &fleet, led_for, silences, regions };
+                Observation { own_id: 1, membership: &membership, fleet: &fleet, led_for, silences, regions };
             assert_eq!(expired_learner(&observation).map(|(node, _)| node), expected);
         };
         let passing =
@@ -373,7 +379,7 @@ mod tests {
         check(Case { drained: vec![6], ..lost() }, None);
         check(lost().progress(6, |progress| progress.voter = true), None);
         let mut changing = lost();
-        changing.roster.uncommitted = true;
+        changing.membership.uncommitted = true;
         check(changing, None);
     }
 
@@ -397,10 +403,10 @@ mod tests {
         // Two voters are too few.
         lost().progress(2, |progress| progress.voter = false).decides(None);
         let mut changing = lost();
-        changing.roster.joint = true;
+        changing.membership.joint = true;
         changing.decides(None);
         let mut changing = lost();
-        changing.roster.uncommitted = true;
+        changing.membership.uncommitted = true;
         changing.decides(None);
     }
 

@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::change::MembershipChange;
 use super::list_ids;
-use super::roster::{Lag, Roster};
+use super::view::{Lag, MembershipView};
 
 /// The membership after a change.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -88,14 +88,14 @@ impl RuleError {
 /// Computes the goal of a change. Removing a `retired` node again changes nothing. `Add` leaves the voters as
 /// they are.
 pub(crate) fn goal(
-    roster: &Roster,
+    membership: &MembershipView,
     retired: impl Fn(u64) -> bool,
     change: &MembershipChange,
 ) -> Result<Goal, Vec<RuleError>> {
-    let mut goal = Goal { voters: roster.voters(), ..Goal::default() };
-    let known = |node: u64| roster.members.contains_key(&node);
+    let mut goal = Goal { voters: membership.voters(), ..Goal::default() };
+    let known = |node: u64| membership.members.contains_key(&node);
     let unknown = |node: u64| {
-        let members = roster.members.keys().copied().collect();
+        let members = membership.members.keys().copied().collect();
         RuleError::UnknownNode { node, members }
     };
     let strangers = |nodes: &[u64]| -> Vec<RuleError> {
@@ -145,11 +145,11 @@ pub(crate) fn goal(
     if problems.is_empty() { Ok(goal) } else { Err(problems) }
 }
 
-pub(crate) fn violations(roster: &Roster, goal: &Goal) -> Vec<RuleError> {
-    let before = roster.voters();
+pub(crate) fn violations(membership: &MembershipView, goal: &Goal) -> Vec<RuleError> {
+    let before = membership.voters();
     let never_joined = |node: &u64| RuleError::NeverJoined {
         node: *node,
-        members: roster.members.keys().copied().collect(),
+        members: membership.members.keys().copied().collect(),
     };
     let mut violations = Vec::from_iter(goal.never_joined.iter().map(never_joined));
     if goal.voters == before {
@@ -159,7 +159,7 @@ pub(crate) fn violations(roster: &Roster, goal: &Goal) -> Vec<RuleError> {
         return vec![RuleError::NoVoters];
     }
     for node in goal.voters.difference(&before) {
-        match roster.members.get(node) {
+        match membership.members.get(node) {
             Some(progress) if !progress.answers => violations.push(RuleError::Silent { node: *node }),
             Some(progress) if !progress.behind.caught_up() => {
                 violations.push(RuleError::Lagging { node: *node, behind: progress.behind });
@@ -167,31 +167,31 @@ pub(crate) fn violations(roster: &Roster, goal: &Goal) -> Vec<RuleError> {
             _ => {}
         }
     }
-    violations.extend(region_majority(roster, goal));
+    violations.extend(region_majority(membership, goal));
     let voters = goal.voters.len();
-    violations.extend(even_count(roster, goal));
+    violations.extend(even_count(membership, goal));
     let (answering, silent): (Vec<u64>, Vec<u64>) =
-        goal.voters.iter().partition(|node| answers(roster, **node));
+        goal.voters.iter().partition(|node| answers(membership, **node));
     if answering.len() * 2 <= voters {
         violations.push(RuleError::NoQuorum { answering: answering.len(), voters, silent });
     }
     violations
 }
 
-fn answers(roster: &Roster, node: u64) -> bool {
-    roster.members.get(&node).is_some_and(|progress| progress.answers)
+fn answers(membership: &MembershipView, node: u64) -> bool {
+    membership.members.get(&node).is_some_and(|progress| progress.answers)
 }
 
 /// Does not apply to the removal of silent voters while a majority answers, because the cluster tolerates no fewer
 /// failures without them, and their successors may need their addresses.
-fn even_count(roster: &Roster, goal: &Goal) -> Option<RuleError> {
+fn even_count(membership: &MembershipView, goal: &Goal) -> Option<RuleError> {
     let voters = goal.voters.len();
     if !voters.is_multiple_of(2) {
         return None;
     }
-    let before = roster.voters();
+    let before = membership.voters();
     let only_removes = &before - &goal.leaving == goal.voters;
-    let answering = BTreeSet::from_iter(before.iter().copied().filter(|node| answers(roster, *node)));
+    let answering = BTreeSet::from_iter(before.iter().copied().filter(|node| answers(membership, *node)));
     let has_majority = answering.len() * 2 > before.len();
     match Vec::from_iter(answering.intersection(&goal.leaving).copied())[..] {
         [] if only_removes && has_majority => None,
@@ -202,15 +202,15 @@ fn even_count(roster: &Roster, goal: &Goal) -> Option<RuleError> {
 
 /// Finds a region whose loss would take the quorum. Does not apply to one region, or to fewer than three
 /// voters.
-fn region_majority(roster: &Roster, goal: &Goal) -> Option<RuleError> {
-    let staying = roster.members.iter().filter(|(node, _)| !goal.leaving.contains(node));
+fn region_majority(membership: &MembershipView, goal: &Goal) -> Option<RuleError> {
+    let staying = membership.members.iter().filter(|(node, _)| !goal.leaving.contains(node));
     let regions: BTreeSet<&str> = staying.map(|(_, progress)| progress.member.region.as_str()).collect();
     let voters = goal.voters.len();
     if voters < 3 || regions.len() < 2 {
         return None;
     }
     let mut votes = BTreeMap::<&str, usize>::new();
-    for progress in goal.voters.iter().filter_map(|node| roster.members.get(node)) {
+    for progress in goal.voters.iter().filter_map(|node| membership.members.get(node)) {
         *votes.entry(&progress.member.region).or_default() += 1;
     }
     let (region, votes) = votes.into_iter().find(|(_, votes)| votes * 2 > voters)?;

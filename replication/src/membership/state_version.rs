@@ -28,7 +28,7 @@ pub(crate) async fn require(
     if cluster.state_version() >= version {
         return Ok(());
     }
-    let members = lock.roster.members.iter();
+    let members = lock.membership.members.iter();
     let asked = members.map(|(id, progress)| obstacle(cluster, *id, &progress.member.peer_address, version));
     let answers = timeout_at(deadline, join_all(asked)).await.map_err(|_| ProposeError::Busy)?;
     let nodes: Vec<String> = answers.into_iter().flatten().take(MAX_NAMED_NODES).collect();
@@ -44,7 +44,7 @@ pub(crate) async fn take_common(cluster: &Arc<Coordinator>, deadline: Instant) -
     let lock = lock_members(cluster, deadline).await?;
     // The other half is for the commit.
     let patience = deadline.saturating_duration_since(Instant::now()) / 2;
-    let asked = lock.roster.members.iter().map(|(id, progress)| async move {
+    let asked = lock.membership.members.iter().map(|(id, progress)| async move {
         match timeout(patience, ask(cluster, *id, &progress.member.peer_address)).await {
             Ok(Some(Known { node, edge })) => edge.map_or(node, |(edge, _)| node.min(edge)),
             _ => progress.member.state_version,
@@ -75,7 +75,9 @@ async fn raise(cluster: &Coordinator, version: u32, deadline: Instant) -> Result
 /// and would stop following at the first release that it cannot read. A silent member prevents nothing.
 pub(crate) async fn require_of_edges(cluster: &Coordinator, version: u32) -> Result<(), ProposeError> {
     let mut asked = Vec::new();
-    for (id, progress) in cluster.roster().members.into_iter().filter(|(_, progress)| progress.answers) {
+    for (id, progress) in
+        cluster.membership_view().members.into_iter().filter(|(_, progress)| progress.answers)
+    {
         asked.push(async move {
             older_edge(ask(cluster, id, &progress.member.peer_address).await?.edge, version)
         });

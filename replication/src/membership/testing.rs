@@ -1,12 +1,12 @@
-//! Rosters and fleets for table tests.
+//! Membership views and fleets for table tests.
 
 use meridian_model::{Command, Fleet, Mutation, State};
 
-use super::roster::{Lag, Progress, Roster};
+use super::view::{Lag, MembershipView, Progress};
 use crate::types::Member;
 
 /// Builds healthy members with ids from 1. Each letter is the region of one member.
-pub(crate) fn roster(voters: &str, learners: &str) -> Roster {
+pub(crate) fn membership(voters: &str, learners: &str) -> MembershipView {
     let letters =
         voters.chars().map(|letter| (letter, true)).chain(learners.chars().map(|letter| (letter, false)));
     let members = (1..).zip(letters).map(|(node, (letter, voter))| {
@@ -31,7 +31,7 @@ pub(crate) fn roster(voters: &str, learners: &str) -> Roster {
             },
         )
     });
-    Roster { members: members.collect(), ..Roster::default() }
+    MembershipView { members: members.collect(), ..MembershipView::default() }
 }
 
 pub(crate) fn fleet(regions: &[&str], drained: &[u64]) -> Fleet {

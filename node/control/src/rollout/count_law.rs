@@ -28,7 +28,7 @@ const FIRST_SEED: &str = "CI_SEED";
 /// The count must be complete this long after the last fault.
 const CALM_S: u64 = 8;
 
-/// The last fault of a run outlasts what a roster knows of an ended stream.
+/// The last fault of a run outlasts what a registry knows of an ended stream.
 const LONG_S: u64 = MISSING_MS / 1_000 + 240;
 
 /// Returns the number of counts that said "all".

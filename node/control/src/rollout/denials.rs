@@ -19,7 +19,7 @@ use super::ended_keys::{KeyState, KeyStates};
 use super::survey::{Node, Survey};
 use super::words::some_of;
 
-/// A denied edge asks again within 5 s. No roster shows its return, so its denial ends by age.
+/// A denied edge asks again within 5 s. No registry shows its return, so its denial ends by age.
 const EDGE_DENIED_MS: u64 = 30_000;
 
 /// The last denial of a client that the cluster may have served.
@@ -93,7 +93,7 @@ impl Denied {
         };
         let lasts_ms = match state {
             _ if denial.asker() == Asker::Edge => EDGE_DENIED_MS,
-            // No roster shows the return of the clients that have found no room.
+            // No registry shows the return of the clients that have found no room.
             KeyState::Valid if denial.address.is_empty() => REFUSED_MS,
             _ => MISSING_MS,
         };
@@ -165,7 +165,7 @@ pub(super) fn still_denied(
         return Vec::new();
     }
     for (age_ms, counts) in answers {
-        for listed in counts.roster.iter().flat_map(|roster| &roster.keys) {
+        for listed in counts.roster.iter().flat_map(|registry| &registry.keys) {
             let key = listed.key;
             let mut served = |identity: Identity, ago_ms: u64, lags: bool| {
                 let Some(clients) = left.get_mut(&identity) else { return };

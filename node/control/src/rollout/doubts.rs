@@ -1,4 +1,5 @@
-//! What a survey says against "all clients have the version": missing and rejecting clients, and gaps in the rosters.
+//! What a survey says against "all clients have the version": missing and rejecting clients, and gaps in the client
+//! registries.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,14 +23,14 @@ impl Survey {
     pub(crate) fn additions(&self, at: &EnvironmentRef, version: Version) -> ProgressAdditions {
         let asked = self.answers(at, version, None);
         let answers: Vec<_> = asked.iter().filter_map(|(node, counts)| Some((*node, (*counts)?))).collect();
-        let rosters = || answers.iter().filter_map(|(_, counts)| counts.roster.as_ref());
+        let registries = || answers.iter().filter_map(|(_, counts)| counts.roster.as_ref());
         let (awaited, others): (Vec<&Missing>, Vec<&Missing>) =
             self.missing(at, version).iter().partition(|client| client.client_count() > 0);
         let mut additions = ProgressAdditions::default();
-        additions.reported_clients = rosters().map(|roster| u64::from(roster.reported)).sum();
-        additions.awaited_clients = rosters().map(|roster| u64::from(roster.awaited)).sum();
+        additions.reported_clients = registries().map(|registry| u64::from(registry.reported)).sum();
+        additions.awaited_clients = registries().map(|registry| u64::from(registry.awaited)).sum();
         additions.missing_clients = awaited.iter().map(|client| u64::from(client.client_count())).sum();
-        additions.has_overflowed = rosters().any(|roster| roster.has_overflowed);
+        additions.has_overflowed = registries().any(|registry| registry.has_overflowed);
         let denied = self.still_denied.get(&(at.to_string(), version)).map_or(&[][..], Vec::as_slice);
         let has_uncounted = self.return_ms > 0 || denied.iter().any(Denied::is_uncounted);
         additions.has_silent_node = has_uncounted || self.has_silent_node(at);
@@ -64,8 +65,8 @@ impl Survey {
             rejection,
             clients("missing", &awaited),
             clients("not counted", &others),
-            nodes("the client registry has overflowed on", |roster| {
-                roster.has_overflowed || roster.is_crowded
+            nodes("the client registry has overflowed on", |registry| {
+                registry.has_overflowed || registry.is_crowded
             }),
             restart,
             causes(denied).map(|causes| format!("clients are denied, because {causes}")),

@@ -96,7 +96,7 @@ fn newest_records(directory: &Directory) -> impl Iterator<Item = Record> {
     directory.audit(0).rev().filter_map(|(_, link)| link.record().ok())
 }
 
-/// Drops the clients of moved keys from the rosters, those that have come back with another key, and those of revoked
+/// Drops the clients of moved keys from the registries, those that have come back with another key, and those of revoked
 /// keys that have had the time for that. Each answer comes with its own age.
 pub(super) fn forget_departed(
     answers: &mut [(u64, &mut VersionUptake)],
@@ -105,10 +105,10 @@ pub(super) fn forget_departed(
 ) {
     let last_keys = last_keys(answers);
     for (age_ms, counts) in answers {
-        let Some(roster) = &mut counts.roster else { continue };
-        roster.keys.retain(|listed| !keys.has_left(listed.key, environment));
+        let Some(registry) = &mut counts.roster else { continue };
+        registry.keys.retain(|listed| !keys.has_left(listed.key, environment));
         let mut moved = Vec::new();
-        for listed in &mut roster.keys {
+        for listed in &mut registry.keys {
             let key = listed.key;
             let state = keys.of(key);
             let has_ended = state != KeyState::Valid;
@@ -133,7 +133,7 @@ pub(super) fn forget_departed(
                 }
             }
         }
-        roster.keys.extend(moved);
+        registry.keys.extend(moved);
     }
 }
 
@@ -147,7 +147,7 @@ struct KeyUse {
 fn last_keys(answers: &[(u64, &mut VersionUptake)]) -> BTreeMap<u64, KeyUse> {
     let mut last_keys = BTreeMap::new();
     for (age_ms, counts) in answers {
-        for listed in counts.roster.iter().flat_map(|roster| &roster.keys) {
+        for listed in counts.roster.iter().flat_map(|registry| &registry.keys) {
             let seen = listed.sightings.iter().map(|it| (it.name, it.ago_ms));
             let absent = listed.absences.iter().map(|it| (it.name, it.began_ago_ms));
             for (name, ago_ms) in seen.chain(absent).filter(|(name, _)| *name != 0) {

@@ -1,4 +1,4 @@
-//! Joins the rosters and denials of all nodes into one count for each version of a survey.
+//! Joins the client registries and denials of all nodes into one count for each version of a survey.
 
 use std::collections::BTreeMap;
 

@@ -14,7 +14,7 @@ use super::clients::{Clients, Counted, Key, TrackedStream};
 use super::local::{MAX_LOCAL_CLIENTS, lags};
 use super::poller::Poll;
 use super::record::{AgentRecord, Delivery, Origin, Report, UNKNOWN_VERSION};
-use super::roster::{Ended, Ending, Visit};
+use super::registry::{Ended, Ending, Visit};
 
 /// An agent may date a start or an end back by this much, so that it cannot make a client look established.
 const MAX_DELAY_MS: u64 = 5_000;
@@ -72,7 +72,7 @@ impl TrackedAgent {
         self.record.visit.began = self.clients.uptime_ms();
         self.cut_at = None;
         let mut ledger = self.key.ledger.lock();
-        ledger.roster.opened(self.record.visit);
+        ledger.registry.opened(self.record.visit);
         ledger.agents.insert(self.serial, self.record);
         self.clients.note_change();
     }
@@ -192,7 +192,7 @@ impl Drop for TrackedAgent {
         let AgentRecord { visit, streams, .. } = self.record;
         let mut ledger = self.key.ledger.lock();
         ledger.agents.remove(&self.serial);
-        ledger.roster.closed(
+        ledger.registry.closed(
             self.serial,
             Ended { agent_streams: Some(streams), ..Ended::new(visit, at, ending) },
             at,

@@ -6,7 +6,7 @@ use axum::http::{HeaderMap, HeaderName};
 use meridian_client::NAME_METADATA;
 use meridian_proto::formats::{CLIENT_ID_METADATA, RECONNECT_METADATA, REPORTS_METADATA};
 
-use super::roster::stable_hash;
+use super::registry::stable_hash;
 
 /// The headers that name a process.
 pub(crate) static SESSION_IDS: [HeaderName; 3] = [

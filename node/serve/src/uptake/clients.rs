@@ -22,8 +22,8 @@ use super::history::WINDOW_MS;
 use super::ledger::Ledger;
 use super::poller::Poll;
 use super::record::{ClientRecord, Delivery, Origin, Report, Reporting, SUDDEN_MS, Stream, UNKNOWN_VERSION};
+use super::registry::{ClientRegistry, REFUSED_MS, Refused, Room};
 use super::roll_call::roll_call;
-use super::roster::{REFUSED_MS, Refused, Room, Roster};
 use super::{local, progress};
 use crate::millis;
 
@@ -68,11 +68,11 @@ pub struct Clients {
     serial: AtomicU64,
     streams: AtomicU64,
     pollers: AtomicUsize,
-    /// The entries of all rosters.
+    /// The entries of all registries.
     entries: Arc<AtomicUsize>,
     /// Rises when a stream or an agent comes or goes.
     changes: AtomicU64,
-    /// Until when clients of an earlier run may be absent from the rosters.
+    /// Until when clients of an earlier run may be absent from the registries.
     forgotten_until: AtomicU64,
     /// Until when a key of this slot has refused or denied clients, or 0. The requests of other keys take no lock.
     refused_until: Box<[AtomicU64; REFUSAL_SLOTS]>,
@@ -306,7 +306,7 @@ impl Clients {
     pub fn refused(&self, counted: Counted<'_>, address: IpAddr, what: Refused) {
         let now = self.uptime_ms();
         self.refusal_slot(counted.id).fetch_max(now + REFUSED_MS, Relaxed);
-        self.key(counted).ledger.lock().roster.refused(address, what, now);
+        self.key(counted).ledger.lock().registry.refused(address, what, now);
     }
 
     /// False if the key has no refused client.
@@ -324,7 +324,7 @@ impl Clients {
     pub fn admitted(&self, key: u64, address: IpAddr, version: Version) {
         self.end_denial(key, address);
         if let Some(key) = self.index.read().keys.get(&key) {
-            key.ledger.lock().roster.admitted(address, version);
+            key.ledger.lock().registry.admitted(address, version);
         }
     }
 
@@ -337,7 +337,7 @@ impl Clients {
         let key = environment.keys.entry(counted.id).or_insert_with(|| {
             let room = index.rooms.entry(counted.at.project.clone());
             let room = room.or_insert_with(|| Arc::new(Room::within(self.entries.clone())));
-            let ledger = Ledger::new(counted.is_canary, Roster::new(room.clone()), self.uptime_ms());
+            let ledger = Ledger::new(counted.is_canary, ClientRegistry::new(room.clone()), self.uptime_ms());
             Arc::new(Key {
                 ledger: Mutex::new(ledger),
                 at: counted.at.clone(),
@@ -427,14 +427,14 @@ impl Clients {
         for key in self.index.read().keys.values() {
             local::add_unlisted(&mut report, &key.ledger.lock(), serves);
         }
-        let mut counts = self.roster(at, serves);
+        let mut counts = self.progress_with_registry(at, serves);
         // An agent's keys are one key and its rotations, so a client that is back with another one is not missing.
-        counts.roster.iter_mut().flat_map(|roster| &mut roster.keys).for_each(|listed| listed.key = 0);
+        counts.roster.iter_mut().flat_map(|registry| &mut registry.keys).for_each(|listed| listed.key = 0);
         let missing = roll_call(&mut [(0, &mut counts)], serves);
         // The upstream knows the pollers from the report.
         let mut unlisted = missing.iter().filter(|client| client.absence.cause() != Cause::PollDue);
         report.has_unlisted_laggard |= unlisted.any(|client| client.client_count() > 0)
-            || counts.roster.is_some_and(|roster| roster.has_overflowed);
+            || counts.roster.is_some_and(|registry| registry.has_overflowed);
         report.has_unlisted |= report.has_unlisted_laggard;
         if self.ignores_upstream.load(Relaxed) {
             report.serves = Some(UNKNOWN_VERSION);
@@ -462,10 +462,10 @@ impl Clients {
     }
 
     /// How far a version has come, with the lists for a roll call.
-    pub fn roster(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
+    pub fn progress_with_registry(&self, at: &EnvironmentRef, version: Version) -> VersionUptake {
         let has_forgotten = self.uptime_ms() < self.forgotten_until.load(Relaxed);
-        let roster = Some(relay::Roster { has_forgotten, ..relay::Roster::default() });
-        self.count(VersionUptake { roster, ..VersionUptake::default() }, at, version)
+        let registry = Some(relay::Roster { has_forgotten, ..relay::Roster::default() });
+        self.count(VersionUptake { roster: registry, ..VersionUptake::default() }, at, version)
     }
 
     fn count(&self, mut sum: VersionUptake, at: &EnvironmentRef, version: Version) -> VersionUptake {

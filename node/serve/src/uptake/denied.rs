@@ -11,7 +11,7 @@ use meridian_model::Name;
 use meridian_proto::relay::Denial;
 use meridian_proto::relay::denial::Asker;
 
-use super::roster::MISSING_MS;
+use super::registry::MISSING_MS;
 
 /// They take about 40 KB of an answer. A project may have as many as it leaves free, and so may all unknown keys together.
 const MAX_ENTRIES: usize = 1_024;

@@ -14,7 +14,7 @@ use prost::Message as _;
 use tokio::time::Instant;
 
 use super::covers;
-use super::progress::fit_roster;
+use super::progress::fit_registry;
 use crate::counters::Table;
 use crate::millis;
 
@@ -220,13 +220,14 @@ impl Edges {
     }
 }
 
-/// Drops an edge's traffic and the lists of its rosters if half of the room is used, because rollouts need the counts of all edges.
+/// Drops an edge's traffic and the lists of its registries if half of the room is used, because rollouts need the
+/// counts of all edges.
 pub(super) fn make_room(edge: &mut NodeUptake, used_bytes: usize, max_bytes: usize) {
     if used_bytes > max_bytes / 2 {
         edge.traffic = None;
         edge.denials.dedup_by_key(|denial| denial.key);
         edge.denials.truncate(MIN_DENIALS);
-        edge.versions.iter_mut().for_each(|counts| fit_roster(counts, &mut 0));
+        edge.versions.iter_mut().for_each(|counts| fit_registry(counts, &mut 0));
     }
 }
 
@@ -251,7 +252,7 @@ fn group(edge: &NodeUptake) -> String {
     edge.projects.iter().fold(edge.region.clone(), |group, project| group + "/" + project)
 }
 
-/// A row is a group, with the address of one edge. Without it, a lost roster file would turn a region whose edges are
+/// A row is a group, with the address of one edge. Without it, a lost registry file would turn a region whose edges are
 /// silent into one without nodes, for which a rollout does not wait.
 impl Table for Arc<Mutex<Edges>> {
     fn name(&self) -> &'static str {

@@ -1,6 +1,6 @@
-//! An edge that stops in order hands its rosters to its upstream, so its clients stay missing until they appear anywhere.
+//! An edge that stops in order hands its client registries to its upstream, so its clients stay missing until they reappear.
 //!
-//! The upstream adds them to its own rosters. They thus have the same bounds, and outlast its restart or its own stop.
+//! The upstream adds them to its own registries. They thus have the same bounds, and outlast its restart or its own stop.
 
 use std::cell::LazyCell;
 
@@ -11,7 +11,7 @@ use prost::Message as _;
 
 use super::clients::Clients;
 use super::covers;
-use super::saved::SavedRosters;
+use super::saved::SavedRegistries;
 
 /// About 18,000 clients. It leaves room for the denials within the upstream's limit of 1 MB for a request.
 const MAX_BYTES: usize = 640 << 10;
@@ -23,9 +23,9 @@ impl Clients {
         saved.encode_to_vec().into()
     }
 
-    /// Takes what an edge with this scope may know, and returns whether the `rosters` were readable.
-    pub fn take_over(&self, rosters: &[u8], scope: &[String], directory: &Directory) -> bool {
-        let Ok(mut saved) = SavedRosters::decode(rosters) else { return false };
+    /// Takes what an edge with this scope may know, and returns whether the `registries` were readable.
+    pub fn take_over(&self, registries: &[u8], scope: &[String], directory: &Directory) -> bool {
+        let Ok(mut saved) = SavedRegistries::decode(registries) else { return false };
         let successors = LazyCell::new(|| directory.successors());
         let environment_of = |id: KeyId| {
             let key = directory.known_key(id).or_else(|| successors.get(&id).copied())?;
@@ -102,7 +102,7 @@ mod tests {
     }
 
     fn missing_keys(node: &Clients, environment: &str) -> Vec<u64> {
-        let mut counts = node.roster(&parse(environment).unwrap(), 2);
+        let mut counts = node.progress_with_registry(&parse(environment).unwrap(), 2);
         roll_call(&mut [(0, &mut counts)], 2).iter().map(|it| it.key).collect()
     }
 
@@ -126,11 +126,12 @@ mod tests {
         let edge = Arc::default();
         let _many = Vec::from_iter((0..40_000).map(|_| open(&edge, BLOG, BLOG)));
         let _one = open(&edge, SHOP, SHOP);
-        let rosters = edge.handover();
-        assert!(rosters.len() < MAX_BYTES + 100);
+        let registries = edge.handover();
+        assert!(registries.len() < MAX_BYTES + 100);
         let node = Clients::default();
-        node.take_over(&rosters, &[], &directory());
-        let has_overflowed = |name| node.roster(&parse(name).unwrap(), 2).roster.unwrap().has_overflowed;
+        node.take_over(&registries, &[], &directory());
+        let has_overflowed =
+            |name| node.progress_with_registry(&parse(name).unwrap(), 2).roster.unwrap().has_overflowed;
         assert_eq!([SHOP, BLOG].map(has_overflowed), [false, true]);
         assert_eq!(missing_keys(&node, SHOP), [id(SHOP)]);
     }

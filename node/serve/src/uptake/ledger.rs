@@ -13,7 +13,7 @@ use parking_lot::Mutex;
 use super::history::{History, ShortLives, WINDOW_MS};
 use super::poller::{Poll, Poller, Polling};
 use super::record::{AgentRecord, ClientRecord, Delivery, Exposure, Origin, Reporting, SUDDEN_MS, Stream};
-use super::roster::{Ended, Ending, Roster};
+use super::registry::{ClientRegistry, Ended, Ending};
 
 /// Further pollers of a key are not counted.
 pub(crate) const MAX_POLLERS_PER_KEY: usize = 1_000;
@@ -41,7 +41,7 @@ pub(super) struct Ledger {
     pub(super) pollers: BTreeMap<u64, Poller>,
     /// By serial number.
     pub(super) agents: BTreeMap<u64, AgentRecord>,
-    pub(super) roster: Roster,
+    pub(super) registry: ClientRegistry,
     pub(super) departed: VecDeque<Departed>,
     /// When the node first saw the key.
     since: u64,
@@ -58,7 +58,7 @@ pub(super) struct Departed {
     at: u64,
     pub(super) id: u64,
     pub(super) stream: Stream,
-    /// Otherwise the roster lists it as absent.
+    /// Otherwise the registry lists it as absent.
     pub(super) has_left: bool,
 }
 
@@ -84,14 +84,14 @@ struct Control {
 }
 
 impl Ledger {
-    pub(super) fn new(is_canary: bool, roster: Roster, now: u64) -> Self {
-        Self { is_canary, roster, since: now, ..Self::default() }
+    pub(super) fn new(is_canary: bool, registry: ClientRegistry, now: u64) -> Self {
+        Self { is_canary, registry, since: now, ..Self::default() }
     }
 
     pub(super) fn open(&mut self, place: StreamId, stream: Stream) -> Arc<Mutex<Stream>> {
         self.departed.retain(|departed| departed.id != place.0);
         if let Origin::Direct { .. } = stream.origin {
-            self.roster.opened(stream.visit());
+            self.registry.opened(stream.visit());
         }
         let began = stream.record.began;
         let stream = Arc::new(Mutex::new(stream));
@@ -112,10 +112,10 @@ impl Ledger {
     /// A stream that the node has cut is neither a failure nor a short life.
     pub(super) fn close(&mut self, place: StreamId, stream: Stream, ending: Ending, now: u64) {
         self.streams.remove(&place);
-        // An agent keeps the roster of its own streams.
+        // An agent keeps the registry of its own streams.
         if let Origin::Direct { .. } = stream.origin {
             let has = if stream.reporting == Reporting::Always { stream.has() } else { 0 };
-            self.roster.closed(place.1, Ended { has, ..Ended::new(stream.visit(), now, ending) }, now);
+            self.registry.closed(place.1, Ended { has, ..Ended::new(stream.visit(), now, ending) }, now);
         }
         let is_cut = ending == Ending::SentAway;
         let has_hung = stream.is_overdue(now);
@@ -203,13 +203,13 @@ impl Ledger {
             .retain(|it| running.is_some_and(|rollout| it.stream.record.exposure_to(rollout).is_some()));
         self.history.expire(now);
         self.restarts.expire(now);
-        self.roster.expire(now);
+        self.registry.expire(now);
     }
 
     /// Whether no count needs it.
     pub(super) fn is_idle(&self, now: u64) -> bool {
         let has_clients = !self.streams.is_empty() || !self.pollers.is_empty() || !self.agents.is_empty();
-        !has_clients && self.roster.is_empty(now) && self.analysis.is_none()
+        !has_clients && self.registry.is_empty(now) && self.analysis.is_none()
     }
 
     pub(super) fn is_crowded(&self, now: u64) -> bool {

@@ -10,7 +10,7 @@ use prost::Message as _;
 use super::ledger::{Departed, Ledger};
 use super::poller::Polling;
 use super::record::{IGNORES_SERVED, Origin, Standing, Stream, UNKNOWN_VERSION};
-use super::roster::{REFUSED_MS, Refusal, SinceRefusal, Visit};
+use super::registry::{REFUSED_MS, Refusal, SinceRefusal, Visit};
 
 /// The laggards that a node names for one version.
 const MAX_LAGGARDS: usize = 5;
@@ -18,7 +18,7 @@ const MAX_LAGGARDS: usize = 5;
 /// The tag and the length of an entry.
 const FIELD_BYTES: usize = 2;
 
-/// Adds the clients of one key to a node's answer. It lists them only if that has a roster.
+/// Adds the clients of one key to a node's answer. It lists them only if that has a registry.
 pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, version: Version, now: u64) {
     let listed = KeyRoster { key, ..KeyRoster::default() };
     let reports = KeyReports { key, ..KeyReports::default() };
@@ -36,11 +36,11 @@ pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, versio
     count.add_pollers();
     count.add_refused();
     let Count { sum, mut listed, reports, .. } = count;
-    if let Some(roster) = &mut sum.roster {
-        ledger.roster.list(&mut listed, now);
-        roster.has_overflowed |= ledger.roster.has_overflowed(now);
-        roster.is_crowded |= ledger.roster.is_crowded(now) || ledger.is_crowded(now);
-        roster.keys.push(listed);
+    if let Some(registry) = &mut sum.roster {
+        ledger.registry.list(&mut listed, now);
+        registry.has_overflowed |= ledger.registry.has_overflowed(now);
+        registry.is_crowded |= ledger.registry.is_crowded(now) || ledger.is_crowded(now);
+        registry.keys.push(listed);
         sum.reports.extend((reports.clients > 0).then_some(reports));
     }
 }
@@ -49,7 +49,7 @@ pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, versio
 pub fn discount(counts: &mut VersionUptake) {
     counts.serves = UNKNOWN_VERSION;
     counts.updated = 0;
-    counts.roster.iter_mut().for_each(|roster| roster.reported = 0);
+    counts.roster.iter_mut().for_each(|registry| registry.reported = 0);
 }
 
 struct Count<'a> {
@@ -128,14 +128,14 @@ impl Count<'_> {
 
     fn add_refused(&mut self) {
         let Self { ledger, version, now, .. } = *self;
-        if ledger.roster.refusals(now).next().is_none() {
+        if ledger.registry.refusals(now).next().is_none() {
             return;
         }
         let pollers = BTreeSet::from_iter(ledger.present_pollers().filter_map(|it| it.record.address));
         let streams = ledger.streams.values().filter_map(|(_, it)| it.lock().record.address);
         let known =
             BTreeSet::from_iter(streams.chain(ledger.pollers.values().filter_map(|it| it.record.address)));
-        for (address, Refusal { until, has, had, since }) in ledger.roster.refusals(now) {
+        for (address, Refusal { until, has, had, since }) in ledger.registry.refusals(now) {
             let visit = Visit { name: 0, address: Some(address), began: until };
             let absence = |cause| visit.absence(cause, has, now + REFUSED_MS);
             let is_poller = pollers.contains(&address);
@@ -164,8 +164,8 @@ impl Count<'_> {
         sum.clients += 1;
         self.reports.clients += 1;
         sum.updated += u32::from(standing != Standing::Lacks);
-        if let Some(roster) = &mut sum.roster {
-            roster.reported += u32::from(standing == Standing::Reported);
+        if let Some(registry) = &mut sum.roster {
+            registry.reported += u32::from(standing == Standing::Reported);
         }
         if standing == Standing::Lacks && sum.laggards.len() < MAX_LAGGARDS {
             let laggard = LaggingClient {
@@ -188,8 +188,8 @@ impl Count<'_> {
     }
 
     fn add_awaited(&mut self, is_awaited: bool) {
-        if let Some(roster) = &mut self.sum.roster {
-            roster.awaited += u32::from(is_awaited);
+        if let Some(registry) = &mut self.sum.roster {
+            registry.awaited += u32::from(is_awaited);
         }
     }
 
@@ -209,21 +209,21 @@ impl Count<'_> {
 /// Cuts the lists of an answer to the bytes that are left, and takes what they need. Lost streams stay longest.
 ///
 /// Without its sightings, a client that has moved here stays missing elsewhere, which is the safe error.
-pub(super) fn fit_roster(counts: &mut VersionUptake, bytes_left: &mut usize) {
-    let Some(roster) = &mut counts.roster else { return };
+pub(super) fn fit_registry(counts: &mut VersionUptake, bytes_left: &mut usize) {
+    let Some(registry) = &mut counts.roster else { return };
     let mut fits =
         |bytes: usize| bytes_left.checked_sub(bytes + FIELD_BYTES).map(|rest| *bytes_left = rest).is_some();
     let is_stream = |it: &Absence| matches!(it.cause(), Cause::SentAway | Cause::Silent);
-    for listed in &mut roster.keys {
+    for listed in &mut registry.keys {
         let count = listed.absences.len();
         listed.absences.retain(|it| !is_stream(it) || fits(it.encoded_len()));
-        roster.has_overflowed |= listed.absences.len() < count;
+        registry.has_overflowed |= listed.absences.len() < count;
     }
-    for listed in &mut roster.keys {
+    for listed in &mut registry.keys {
         let count = listed.absences.len() + listed.sightings.len();
         listed.sightings.retain(|it| fits(it.encoded_len()));
         listed.absences.retain(|it| is_stream(it) || fits(it.encoded_len()));
-        roster.is_crowded |= listed.absences.len() + listed.sightings.len() < count;
+        registry.is_crowded |= listed.absences.len() + listed.sightings.len() < count;
     }
-    roster.keys.retain(|listed| !listed.sightings.is_empty() || !listed.absences.is_empty());
+    registry.keys.retain(|listed| !listed.sightings.is_empty() || !listed.absences.is_empty());
 }

@@ -7,7 +7,7 @@ use std::net::IpAddr;
 use meridian_model::Version;
 use meridian_proto::relay::LaggingClient;
 
-use super::roster::Visit;
+use super::registry::Visit;
 
 /// A client that ends within this time of getting a version has failed. A confirmation may be as late.
 pub const SUDDEN_MS: u64 = 15_000;

@@ -1,4 +1,4 @@
-//! Joins the rosters of all nodes: a client that one node has lost is missing, unless any node has seen it since.
+//! Joins the client registries of all nodes: a client that one node has lost is missing, unless any node has seen it since.
 //!
 //! A client with a name is found by that name. Any other is found by its key and address, and each new stream stands
 //! for one lost stream. All times are ages, so the nodes' clocks need not agree.
@@ -11,7 +11,7 @@ use meridian_model::Version;
 use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{Absence, Sighting, VersionUptake};
 
-use super::roster::{MISSING_MS, address_hash};
+use super::registry::{MISSING_MS, address_hash};
 
 /// The ages of two nodes differ by up to this, because a question does not reach them at the same moment.
 pub const SKEW_MS: u64 = 500;
@@ -52,12 +52,12 @@ impl Missing {
 }
 
 /// Returns the missing clients, adds them to the counts, and takes out the laggards that have moved on. It empties the
-/// lists of the rosters. Each answer comes with its own age.
+/// lists of the registries. Each answer comes with its own age.
 pub fn roll_call(answers: &mut [(u64, &mut VersionUptake)], version: Version) -> Vec<Missing> {
     let mut seen = Vec::new();
     let mut absent = Vec::new();
     for (answer, (age_ms, counts)) in answers.iter_mut().enumerate() {
-        for listed in counts.roster.iter_mut().flat_map(|roster| std::mem::take(&mut roster.keys)) {
+        for listed in counts.roster.iter_mut().flat_map(|registry| std::mem::take(&mut registry.keys)) {
             let key = listed.key;
             for mut sighting in listed.sightings {
                 sighting.ago_ms = sighting.ago_ms.saturating_add(*age_ms);

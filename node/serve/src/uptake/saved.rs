@@ -1,4 +1,4 @@
-//! The rosters in the form that outlasts a run. An open stream is saved as one that has just fallen silent.
+//! The client registries in the form that outlasts a run. An open stream is saved as one that has just fallen silent.
 //!
 //! All times are relative to the moment of the save. The tags and the numbers of [`Ending`] are stored.
 //! An edge sends this form to its upstream, so a restore trusts no number.
@@ -10,16 +10,16 @@ use prost::Message as _;
 use super::denied::SavedDenial;
 use super::ledger::Ledger;
 use super::record::Origin;
-use super::roster::{Ended, Ending, MISSING_MS, REFUSED_MS, Roster, SinceRefusal, Visit};
+use super::registry::{ClientRegistry, Ended, Ending, MISSING_MS, REFUSED_MS, SinceRefusal, Visit};
 
 /// About 35 years. No sum of such times overflows.
 const MAX_AGE_MS: u64 = 1 << 40;
 
 #[derive(prost::Message)]
-pub struct SavedRosters {
+pub struct SavedRegistries {
     #[prost(message, repeated, tag = "1")]
     pub(super) keys: Vec<SavedKey>,
-    /// For this long, any key may have clients that no roster lists.
+    /// For this long, any key may have clients that no registry lists.
     #[prost(uint64, tag = "2")]
     pub(super) forgotten_for_ms: u64,
     #[prost(message, repeated, tag = "3")]
@@ -78,8 +78,8 @@ struct SavedRefusal {
     has: u64,
 }
 
-impl SavedRosters {
-    /// Stands in for rosters that an earlier run has not left behind.
+impl SavedRegistries {
+    /// Stands in for registries that an earlier run has not left behind.
     pub fn lost() -> Self {
         Self { forgotten_for_ms: MISSING_MS, ..Self::default() }
     }
@@ -99,12 +99,12 @@ impl SavedRosters {
 
 impl SavedKey {
     pub(super) fn new(at: &EnvironmentRef, id: u64, ledger: &Ledger, now: u64) -> Self {
-        let roster = &ledger.roster;
+        let registry = &ledger.registry;
         let silent = |visit| Ended::new(visit, now, Ending::Silent);
-        let mut visits = Vec::from_iter(roster.ended().map(|ended| SavedVisit::new(ended, now)));
+        let mut visits = Vec::from_iter(registry.ended().map(|ended| SavedVisit::new(ended, now)));
         for (_, stream) in ledger.streams.values() {
             let stream = stream.lock();
-            // An agent keeps the roster of its own streams.
+            // An agent keeps the registry of its own streams.
             if let Origin::Direct { .. } = stream.origin {
                 visits.push(SavedVisit::new(&silent(stream.visit()), now));
             }
@@ -119,7 +119,7 @@ impl SavedKey {
                 Ended { has: poller.record.sent, ..Ended::new(visit, poller.ends_at(), Ending::Polled) };
             visits.push(SavedVisit::new(&ended, now));
         }
-        let refused = roster.refusals(now).filter(|(_, refusal)| refusal.since == SinceRefusal::Nothing);
+        let refused = registry.refusals(now).filter(|(_, refusal)| refusal.since == SinceRefusal::Nothing);
         let refusals = refused.map(|(address, refusal)| SavedRefusal {
             address: address.to_string(),
             refused_for_ms: refusal.until - now,
@@ -131,10 +131,10 @@ impl SavedKey {
             id,
             is_canary: ledger.is_canary,
             visits,
-            overflowed_for_ms: roster.overflowed_until.saturating_sub(now),
+            overflowed_for_ms: registry.overflowed_until.saturating_sub(now),
             crowded_for_ms: match ledger.is_crowded(now) {
                 true => REFUSED_MS,
-                false => roster.crowded_until.saturating_sub(now),
+                false => registry.crowded_until.saturating_sub(now),
             },
             refusals: refusals.collect(),
         }
@@ -155,16 +155,22 @@ impl SavedKey {
     }
 
     /// `age_ms` is the time since the save.
-    pub(super) fn restore(self, roster: &mut Roster, age_ms: u64, now: u64, next_serial: impl Fn() -> u64) {
+    pub(super) fn restore(
+        self,
+        registry: &mut ClientRegistry,
+        age_ms: u64,
+        now: u64,
+        next_serial: impl Fn() -> u64,
+    ) {
         let until = |for_ms: u64| now + for_ms.min(MISSING_MS).saturating_sub(age_ms);
-        roster.overflowed_until = roster.overflowed_until.max(until(self.overflowed_for_ms));
-        roster.crowded_until = roster.crowded_until.max(until(self.crowded_for_ms));
+        registry.overflowed_until = registry.overflowed_until.max(until(self.overflowed_for_ms));
+        registry.crowded_until = registry.crowded_until.max(until(self.crowded_for_ms));
         for visit in &self.visits {
-            roster.closed(next_serial(), visit.ended(age_ms, now), now);
+            registry.closed(next_serial(), visit.ended(age_ms, now), now);
         }
         for SavedRefusal { address, refused_for_ms, has } in self.refusals {
             if let Ok(address) = address.parse() {
-                roster.add_refusal(address, has, until(refused_for_ms.min(REFUSED_MS)));
+                registry.add_refusal(address, has, until(refused_for_ms.min(REFUSED_MS)));
             }
         }
     }

@@ -208,7 +208,7 @@ fn rejection_displaces_a_laggard_from_a_full_sample() {
 
 /// The causes of the missing clients.
 fn missing(node: &Node, version: Version) -> Vec<Cause> {
-    let mut counts = node.0.roster(&parse(SHOP).unwrap(), version);
+    let mut counts = node.0.progress_with_registry(&parse(SHOP).unwrap(), version);
     roll_call(&mut [(0, &mut counts)], version).iter().map(|it| it.absence.cause()).collect()
 }
 
@@ -227,7 +227,7 @@ async fn client_is_missing_for_the_stated_time_and_a_poller_holds_no_wait() {
     ] {
         pass(seconds).await;
         node.0.sweep(|_| None);
-        let mut counts = node.0.roster(key.at, 2);
+        let mut counts = node.0.progress_with_registry(key.at, 2);
         roll_call(&mut [(0, &mut counts)], 2);
         assert_eq!((&missing(&node, 2)[..], counts.clients), (expected, awaited));
         let restarted = Node::default();
@@ -250,37 +250,37 @@ fn address_that_is_refused_after_it_got_the_version_stays_in_doubt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn roster_leaves_room_for_other_projects_and_tells_of_its_overflow() {
+async fn registry_leaves_room_for_other_projects_and_tells_of_its_overflow() {
     let clients = Arc::new(Clients::default());
     let [shop, blog] = [SHOP, BLOG].map(|name| parse(name).unwrap());
     let listed = |at| {
-        let roster = clients.roster(at, 2).roster.unwrap();
+        let registry = clients.progress_with_registry(at, 2).roster.unwrap();
         (
-            roster.keys.iter().map(|it| it.absences.len()).sum::<usize>(),
-            roster.has_overflowed,
-            roster.is_crowded,
+            registry.keys.iter().map(|it| it.absences.len()).sum::<usize>(),
+            registry.has_overflowed,
+            registry.is_crowded,
         )
     };
     let of_blog = Counted { at: &blog, id: 8, is_canary: false };
     for number in 0..2_000 {
         clients.refused(of_blog, std::net::Ipv4Addr::from_bits(number).into(), Refused::Request);
     }
-    assert_eq!(listed(&blog), (roster::MAX_REFUSED_PER_KEY, false, true));
+    assert_eq!(listed(&blog), (registry::MAX_REFUSED_PER_KEY, false, true));
     pass(90).await;
     clients.sweep(|_| None);
 
     let lose = |key| clients.open(key, None, ClientId::default()).is_lost = true;
-    (0..=roster::MAX_ENTRIES / 2).for_each(|_| lose(Counted { at: &shop, id: 7, is_canary: false }));
+    (0..=registry::MAX_ENTRIES / 2).for_each(|_| lose(Counted { at: &shop, id: 7, is_canary: false }));
     lose(of_blog);
-    assert_eq!([listed(&shop), listed(&blog)], [(roster::MAX_ENTRIES / 2, true, false), (1, false, false)]);
+    assert_eq!([listed(&shop), listed(&blog)], [(registry::MAX_ENTRIES / 2, true, false), (1, false, false)]);
 
-    let mut answer = clients.roster(&blog, 2);
-    progress::fit_roster(&mut answer, &mut 0);
-    assert!(answer.roster.is_some_and(|roster| roster.has_overflowed && roster.keys.is_empty()));
+    let mut answer = clients.progress_with_registry(&blog, 2);
+    progress::fit_registry(&mut answer, &mut 0);
+    assert!(answer.roster.is_some_and(|registry| registry.has_overflowed && registry.keys.is_empty()));
 }
 
 #[test]
-fn denied_client_without_room_overflows_the_roster_of_its_key() {
+fn denied_client_without_room_overflows_the_registry_of_its_key() {
     let shop = parse(SHOP).unwrap();
     let other = parse(&format!("{}/other", shop.project)).unwrap();
     let key = Counted { at: &shop, id: 7, is_canary: false };
@@ -291,7 +291,7 @@ fn denied_client_without_room_overflows_the_roster_of_its_key() {
         }
         let deny =
             |key, known| clients.denied(DeniedClient { key, name: 1, ..DeniedClient::default() }, known);
-        let has_overflowed = || clients.roster(&shop, 2).roster.unwrap().has_overflowed;
+        let has_overflowed = || clients.progress_with_registry(&shop, 2).roster.unwrap().has_overflowed;
         (100..2_000).for_each(|id| deny(id, Some(Counted { at: &other, id, ..key })));
         assert!(!has_overflowed());
         deny(key.id, is_known.then_some(key));

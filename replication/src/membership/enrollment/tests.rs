@@ -2,7 +2,7 @@
 use meridian_model::Mutation;
 
 use super::*;
-use crate::membership::testing::{fleet, fleet_after, roster};
+use crate::membership::testing::{fleet, fleet_after, membership};
 
 fn newcomer(region: &str, node: u8) -> Member {
     Member {
@@ -20,7 +20,7 @@ fn newcomer(region: &str, node: u8) -> Member {
 /// Checks a node against voters 1 to 3 in regions a, b and c. Node 9 is retired.
 fn check(regions: &[&str], node: u64, member: Member, expected: Result<Verdict, &str>) {
     let fleet = fleet_after(regions, None, Mutation::Retire { nodes: vec![9] });
-    let verdict = classify(&roster("abc", ""), &fleet, node, &member);
+    let verdict = classify(&membership("abc", ""), &fleet, node, &member);
     match (verdict, expected) {
         (Ok(verdict), Ok(expected)) => assert_eq!(verdict, expected, "{node} {member:?}"),
         (Err(JoinError::Final(why)), Err(expected)) => assert!(why.contains(expected), "{why}"),
@@ -49,25 +49,25 @@ fn join_distinguishes_new_known_and_conflicting_nodes() {
 
 #[test]
 fn join_is_refused_when_membership_is_full() {
-    let mut roster = roster("abc", "");
-    let progress = roster.members[&3].clone();
+    let mut membership = membership("abc", "");
+    let progress = membership.members[&3].clone();
     let mut node = 3;
     let refused = loop {
         node += 1;
-        match classify(&roster, &fleet(&[], &[]), node, &newcomer("d", 200)) {
+        match classify(&membership, &fleet(&[], &[]), node, &newcomer("d", 200)) {
             Ok(_) => {}
             Err(refused) => break refused,
         }
         let mut progress = progress.clone();
         progress.member.peer_address = format!("node-{node}.{}:7401", "x".repeat(200));
-        roster.members.insert(node, progress);
+        membership.members.insert(node, progress);
         assert!(node < 10_000);
     };
     let JoinError::Final(why) = refused else { panic!("{refused:?}") };
     assert!(why.contains("full") && node > 100, "{why} at {node}");
 
     let moves_to = |grpc_address: String| {
-        classify(&roster, &fleet(&[], &[]), 3, &Member { grpc_address, ..progress.member.clone() })
+        classify(&membership, &fleet(&[], &[]), 3, &Member { grpc_address, ..progress.member.clone() })
     };
     assert!(matches!(moves_to("x".repeat(260)), Err(JoinError::Final(why)) if why.contains("full")));
     assert!(matches!(moves_to("x:1".to_owned()), Ok(Verdict::Moved(_))));

@@ -1,28 +1,28 @@
 use super::*;
-use crate::membership::testing::roster;
+use crate::membership::testing::membership;
 use MembershipChange::{Demote, Promote, Remove, Replace};
 
 /// Voters are 1 to 3. Learners 4 and 5 want a vote.
 fn check(change: MembershipChange, expected: &[Changes], retain: bool) {
-    let mut roster = roster("abc", "ab");
-    for progress in roster.members.values_mut() {
+    let mut membership = membership("abc", "ab");
+    for progress in membership.members.values_mut() {
         progress.member.wants_vote = !progress.voter;
     }
-    let goal = rules::goal(&roster, |_| false, &change).expect("all of them are known");
-    assert_eq!(changes(&roster, &goal), expected, "{change:?}");
+    let goal = rules::goal(&membership, |_| false, &change).expect("all of them are known");
+    assert_eq!(changes(&membership, &goal), expected, "{change:?}");
     assert_eq!(goal.leaving.is_empty(), retain, "{change:?}");
 }
 
 #[test]
 fn goal_translates_to_openraft_changes() {
     let voters = |voters: &[u64]| ChangeMembers::ReplaceAllVoters(voters.iter().copied().collect());
-    let node_4 = roster("abc", "ab").members[&4].member.clone();
+    let node_4 = membership("abc", "ab").members[&4].member.clone();
     check(Promote(vec![1, 2]), &[], true);
     check(Promote(vec![4, 5]), &[voters(&[1, 2, 3, 4, 5])], true);
     check(Demote(vec![2, 3]), &[voters(&[1])], true);
     // A demoted learner must not be promoted automatically.
     check(Demote(vec![4]), &[ChangeMembers::SetNodes([(4, node_4)].into())], true);
-    let node_3 = Member { forget_after_ms: LEAVING, ..roster("abc", "").members[&3].member.clone() };
+    let node_3 = Member { forget_after_ms: LEAVING, ..membership("abc", "").members[&3].member.clone() };
     let mark = || ChangeMembers::SetNodes([(3, node_3.clone())].into());
     check(Remove(vec![3]), &[mark(), voters(&[1, 2])], false);
     check(Remove(vec![4]), &[ChangeMembers::RemoveNodes([4].into())], false);
@@ -46,11 +46,11 @@ fn force_overrides_only_forceable_rules() {
 
 #[test]
 fn successor_is_remaining_voter_that_answers() {
-    let mut roster = roster("abcab", "");
-    roster.members.get_mut(&3).expect("it is there").answers = false;
-    roster.members.get_mut(&4).expect("it is there").behind.entries = 7;
-    let goal = |change| rules::goal(&roster, |_| false, &change).expect("all of them are known");
-    assert_eq!(successor(&roster, &goal(Remove(vec![1, 2]))), Some(5));
-    assert_eq!(successor(&roster, &goal(Remove(vec![1, 2, 5]))), Some(4));
-    assert_eq!(successor(&roster, &goal(Remove(vec![1, 2, 4, 5]))), None);
+    let mut membership = membership("abcab", "");
+    membership.members.get_mut(&3).expect("it is there").answers = false;
+    membership.members.get_mut(&4).expect("it is there").behind.entries = 7;
+    let goal = |change| rules::goal(&membership, |_| false, &change).expect("all of them are known");
+    assert_eq!(successor(&membership, &goal(Remove(vec![1, 2]))), Some(5));
+    assert_eq!(successor(&membership, &goal(Remove(vec![1, 2, 5]))), Some(4));
+    assert_eq!(successor(&membership, &goal(Remove(vec![1, 2, 4, 5]))), None);
 }

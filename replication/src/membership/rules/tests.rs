@@ -1,26 +1,27 @@
 use proptest::prelude::*;
 
 use super::*;
-use crate::membership::testing::roster;
+use crate::membership::testing::membership;
 use MembershipChange::{Demote, Promote, Remove, Replace};
 
 /// Returns the names of the violated rules.
-fn verdict(roster: &Roster, change: &MembershipChange) -> Vec<String> {
+fn verdict(membership: &MembershipView, change: &MembershipChange) -> Vec<String> {
     let name = |rule: &RuleError| {
         let debug = format!("{rule:?}");
         debug.split([' ', '{']).next().unwrap_or_default().to_owned()
     };
-    violated(roster, change).iter().map(name).collect()
+    violated(membership, change).iter().map(name).collect()
 }
 
 /// Node 99 is retired.
-fn violated(roster: &Roster, change: &MembershipChange) -> Vec<RuleError> {
-    goal(roster, |node| node == 99, change).map_or_else(|errors| errors, |goal| violations(roster, &goal))
+fn violated(membership: &MembershipView, change: &MembershipChange) -> Vec<RuleError> {
+    goal(membership, |node| node == 99, change)
+        .map_or_else(|errors| errors, |goal| violations(membership, &goal))
 }
 
 fn check(voters: &str, learners: &str, change: MembershipChange, expected: &[&str]) {
-    let roster = roster(voters, learners);
-    assert_eq!(verdict(&roster, &change), expected, "{change:?} of {voters} and {learners}");
+    let membership = membership(voters, learners);
+    assert_eq!(verdict(&membership, &change), expected, "{change:?} of {voters} and {learners}");
 }
 
 #[test]
@@ -67,9 +68,9 @@ fn invalid_change_cannot_be_forced() {
         ("abc", "", Replace { old: 3, new: 4 }, "NotJoined"),
         ("abc", "a", Replace { old: 3, new: 3 }, "OwnPlace"),
     ] {
-        let roster = roster(voters, learners);
-        assert_eq!(verdict(&roster, &change), [expected], "{change:?}");
-        let rules = violated(&roster, &change);
+        let membership = membership(voters, learners);
+        assert_eq!(verdict(&membership, &change), [expected], "{change:?}");
+        let rules = violated(&membership, &change);
         assert!(rules.iter().all(|rule| !rule.can_be_forced()), "{rules:?}");
     }
 }
@@ -84,24 +85,24 @@ fn promotion_requires_responding_caught_up_learner() {
         (true, behind(2, 5 << 20), Some("Lagging")),
         (false, behind(0, 0), Some("Silent")),
     ] {
-        let mut roster = roster("abc", "ab");
-        let progress = roster.members.get_mut(&4).expect("it is there");
+        let mut membership = membership("abc", "ab");
+        let progress = membership.members.get_mut(&4).expect("it is there");
         (progress.answers, progress.behind) = (answers, lag);
         let expected: Vec<&str> = expected.into_iter().collect();
-        assert_eq!(verdict(&roster, &Promote(vec![4, 5])), expected, "{answers} {lag}");
+        assert_eq!(verdict(&membership, &Promote(vec![4, 5])), expected, "{answers} {lag}");
     }
 }
 
 #[test]
 fn change_requires_responding_majority_of_new_voters() {
-    let mut roster = roster("abcde", "f");
+    let mut membership = membership("abcde", "f");
     for node in [4, 5] {
-        roster.members.get_mut(&node).expect("it is there").answers = false;
+        membership.members.get_mut(&node).expect("it is there").answers = false;
     }
-    assert_eq!(verdict(&roster, &Remove(vec![4, 5])), [""; 0]);
-    assert_eq!(verdict(&roster, &Remove(vec![2, 3])), ["NoQuorum"]);
-    assert_eq!(verdict(&roster, &Replace { old: 4, new: 6 }), [""; 0]);
-    let lost = rules_of(&roster, &Remove(vec![2, 3]));
+    assert_eq!(verdict(&membership, &Remove(vec![4, 5])), [""; 0]);
+    assert_eq!(verdict(&membership, &Remove(vec![2, 3])), ["NoQuorum"]);
+    assert_eq!(verdict(&membership, &Replace { old: 4, new: 6 }), [""; 0]);
+    let lost = rules_of(&membership, &Remove(vec![2, 3]));
     assert_eq!(
         lost,
         "1 of 3 voters would answer now, a majority is needed: publishing would stop until 4, 5 answer"
@@ -121,16 +122,16 @@ fn removal_of_silent_voters_may_leave_even_count_while_majority_answers() {
         ("aaabc", &[5], Remove(vec![5]), &["RegionMajority"]),
     ];
     for (voters, silent, change, expected) in cases {
-        let mut roster = roster(voters, "");
-        for (node, progress) in &mut roster.members {
+        let mut membership = membership(voters, "");
+        for (node, progress) in &mut membership.members {
             progress.answers = !silent.contains(node);
         }
-        assert_eq!(verdict(&roster, &change), expected, "{change:?} of {voters} without {silent:?}");
+        assert_eq!(verdict(&membership, &change), expected, "{change:?} of {voters} without {silent:?}");
     }
 }
 
-fn rules_of(roster: &Roster, change: &MembershipChange) -> String {
-    violated(roster, change).iter().map(RuleError::to_string).collect::<Vec<_>>().join("; ")
+fn rules_of(membership: &MembershipView, change: &MembershipChange) -> String {
+    violated(membership, change).iter().map(RuleError::to_string).collect::<Vec<_>>().join("; ")
 }
 
 #[test]
@@ -150,7 +151,7 @@ fn rule_error_names_consequence_and_remedy() {
             "4 voters tolerate no more failures than 3: use an odd number of voters",
         ),
     ] {
-        assert_eq!(rules_of(&roster(voters, learners), &change), expected);
+        assert_eq!(rules_of(&membership(voters, learners), &change), expected);
     }
 }
 
@@ -165,8 +166,8 @@ proptest! {
         picked in proptest::collection::vec(1u64..12, 1..4),
         kind in 0..4,
     ) {
-        let mut roster = roster(&voters, &learners);
-        for (node, progress) in &mut roster.members {
+        let mut membership = membership(&voters, &learners);
+        for (node, progress) in &mut membership.members {
             progress.answers = !silent.contains(node);
         }
         let change = match kind {
@@ -175,15 +176,15 @@ proptest! {
             2 => Remove(picked),
             _ => Replace { old: picked[0], new: picked[picked.len() - 1] },
         };
-        let Ok(goal) = goal(&roster, |_| false, &change) else { return Ok(()) };
-        prop_assume!(goal.voters != roster.voters());
-        prop_assume!(violations(&roster, &goal).is_empty());
-        let removes_silent = &roster.voters() - &(&goal.leaving & &silent) == goal.voters;
+        let Ok(goal) = goal(&membership, |_| false, &change) else { return Ok(()) };
+        prop_assume!(goal.voters != membership.voters());
+        prop_assume!(violations(&membership, &goal).is_empty());
+        let removes_silent = &membership.voters() - &(&goal.leaving & &silent) == goal.voters;
         prop_assert!(goal.voters.len() % 2 == 1 || removes_silent);
         prop_assert!(goal.voters.is_disjoint(&goal.leaving));
-        let progress: Vec<_> = goal.voters.iter().map(|node| &roster.members[node]).collect();
+        let progress: Vec<_> = goal.voters.iter().map(|node| &membership.members[node]).collect();
         prop_assert!(progress.iter().filter(|progress| progress.answers).count() * 2 > progress.len());
-        let regions: BTreeSet<&str> = roster
+        let regions: BTreeSet<&str> = membership
             .members
             .iter()
             .filter(|(node, _)| !goal.leaving.contains(node))

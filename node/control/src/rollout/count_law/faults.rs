@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use meridian_model::Version;
-use meridian_serve::uptake::SavedRosters;
+use meridian_serve::uptake::SavedRegistries;
 
 use super::bugs::Bug;
 use super::fleet::{Client, Connection, EDGE, Fault, Kind, NODES, POLL_INTERVAL_S, Tracked, World};
@@ -37,7 +37,7 @@ impl World {
     }
 
     /// A node crashes or stops in order, and starts with what it has saved. A hung client does not notice that.
-    /// An edge that has handed its rosters over starts empty, so that also stands for one that never returns.
+    /// An edge that has handed its registries over starts empty, so that also stands for one that never returns.
     pub(super) fn restart_node(&mut self) {
         let node = self.random.usize(..NODES);
         let is_crash = self.random.bool();
@@ -55,7 +55,7 @@ impl World {
         }
         self.delay_clients();
         let saved = match self.bug {
-            Some(Bug::RestartLosesRoster) => SavedRosters::lost(),
+            Some(Bug::RestartLosesRoster) => SavedRegistries::lost(),
             _ => self.servers[node].clients.save(),
         };
         drop(open);
@@ -187,13 +187,13 @@ impl World {
         self.given_up_at_s = self.now_s.load(Relaxed) + KEY_CHANGE_MS / 1_000;
     }
 
-    /// The members start without their rosters, and may lack one key for this time. A recovery keeps the first roster.
+    /// The members start without their registries, and may lack one key for this time. A recovery keeps the first registry.
     pub(super) fn restore(&mut self, seconds: u64) {
         let lost = self.random.bool().then(|| self.deny_any(seconds)).flatten();
         self.keys.restore(lost.map(|number| self.clients[number].key));
         for node in 0..EDGE {
             let survives = node == 0 && self.random.bool();
-            let saved = if survives { self.servers[node].clients.save() } else { SavedRosters::lost() };
+            let saved = if survives { self.servers[node].clients.save() } else { SavedRegistries::lost() };
             self.servers[node].clients = self.boot();
             self.servers[node].clients.restore(saved, 0);
         }

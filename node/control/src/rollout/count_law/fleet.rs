@@ -9,7 +9,7 @@ use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::relay::denial::Asker;
 use meridian_serve::uptake::{
     self, ClientId, Clients, Counted, Delivery, DeniedClient, Holds, Poll, REFUSED_MS, Refused, Report,
-    SavedRosters, TrackedAgent, TrackedStream, UNKNOWN_VERSION,
+    SavedRegistries, TrackedAgent, TrackedStream, UNKNOWN_VERSION,
 };
 
 use super::bugs::Bug;
@@ -82,7 +82,7 @@ pub(super) struct Client {
     pub(super) id: u64,
     pub(super) name: u64,
     pub(super) key: u64,
-    /// Until when a roster may list its address as refused.
+    /// Until when a registry may list its address as refused.
     refused_until_s: u64,
     /// Until when a node expects its next poll.
     pub(super) poll_due_s: u64,
@@ -168,7 +168,7 @@ impl World {
         for server in 0..NODES + world.random.usize(..3) {
             let clients = world.boot();
             if bug == Some(Bug::FirstStartMissesRoster) {
-                clients.restore(SavedRosters::lost(), 0);
+                clients.restore(SavedRegistries::lost(), 0);
             }
             world.servers.push(Server { clients, serves: 1 });
             if server >= NODES {

@@ -23,7 +23,7 @@ impl World {
         for (id, node) in self.servers[..NODES].iter().enumerate() {
             let question =
                 UptakeQuestion { environment: self.at.to_string(), version: self.version, trial: None };
-            let mut counts = node.clients.roster(&self.at, self.version);
+            let mut counts = node.clients.progress_with_registry(&self.at, self.version);
             if self.bug == Some(Bug::NoSightings) {
                 counts.roster.iter_mut().flat_map(|it| &mut it.keys).for_each(|it| it.sightings.clear());
             }

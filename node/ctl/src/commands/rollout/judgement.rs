@@ -379,7 +379,7 @@ mod tests {
     }
 
     #[test]
-    fn overflowed_roster_or_silent_node_holds_only_the_wait_for_all_clients() {
+    fn overflowed_registry_or_silent_node_holds_only_the_wait_for_all_clients() {
         let progress =
             RolloutProgress { state: State::Done.into(), in_all_regions: true, ..Default::default() };
         let mut seen = Seen { progress, ..Seen::default() };

@@ -25,7 +25,7 @@ impl Clients {
         } else if !denied.contains(&client.among_others()) {
             drop(denied);
             if let Some(key) = known.map(|key| self.key(key)).or(served) {
-                key.ledger.lock().roster.overflowed_until = now + MISSING_MS;
+                key.ledger.lock().registry.overflowed_until = now + MISSING_MS;
             }
         }
     }
@@ -34,7 +34,7 @@ impl Clients {
         self.denied.read().list(self.uptime_ms())
     }
 
-    /// No roster shows a single fetch without a name, so the admission of such a client must end its denial.
+    /// No registry shows a single fetch without a name, so the admission of such a client must end its denial.
     pub(super) fn await_admission(&self, client: DeniedClient) {
         if client.name == 0 {
             self.refusal_slot(client.key).fetch_max(self.uptime_ms() + MISSING_MS, Relaxed);

@@ -1,4 +1,4 @@
-//! Hands the rosters of all keys from one run of the node to the next.
+//! Hands the client registries of all keys from one run of the node to the next.
 
 use std::sync::atomic::Ordering::Relaxed;
 
@@ -6,12 +6,12 @@ use meridian_model::EnvironmentRef;
 
 use super::{Clients, Counted, MAX_KEYS};
 use crate::uptake::REFUSED_MS;
-use crate::uptake::saved::{SavedKey, SavedRosters};
+use crate::uptake::saved::{SavedKey, SavedRegistries};
 
 impl Clients {
-    pub fn save(&self) -> SavedRosters {
+    pub fn save(&self) -> SavedRegistries {
         let forgotten_for_ms = self.forgotten_until.load(Relaxed).saturating_sub(self.uptime_ms());
-        let empty = SavedRosters { forgotten_for_ms, ..SavedRosters::default() };
+        let empty = SavedRegistries { forgotten_for_ms, ..SavedRegistries::default() };
         if self.is_handed_over.load(Relaxed) {
             return empty;
         }
@@ -25,25 +25,25 @@ impl Clients {
                 }
             }
         }
-        SavedRosters { keys, denials: self.denied.read().save(self.uptime_ms()), ..empty }
+        SavedRegistries { keys, denials: self.denied.read().save(self.uptime_ms()), ..empty }
     }
 
-    /// Adds the saved clients to the rosters. `age_ms` is the time since the save.
-    pub fn restore(&self, saved: SavedRosters, age_ms: u64) {
+    /// Adds the saved clients to the registries. `age_ms` is the time since the save.
+    pub fn restore(&self, saved: SavedRegistries, age_ms: u64) {
         let now = self.uptime_ms();
         self.forgotten_until.store(now + saved.forgotten_for_ms.saturating_sub(age_ms), Relaxed);
         self.add_saved(saved, age_ms);
     }
 
-    pub(in crate::uptake) fn add_saved(&self, saved: SavedRosters, age_ms: u64) {
+    pub(in crate::uptake) fn add_saved(&self, saved: SavedRegistries, age_ms: u64) {
         let now = self.uptime_ms();
         for listed in saved.keys {
             let Ok(at) = EnvironmentRef::parse(&listed.project, &listed.environment) else { continue };
             let id = listed.id;
             let key = self.key(Counted { at: &at, id, is_canary: listed.is_canary });
-            let roster = &mut key.ledger.lock().roster;
-            listed.restore(roster, age_ms, now, || self.next_serial());
-            if roster.refusals(now).next().is_some() {
+            let registry = &mut key.ledger.lock().registry;
+            listed.restore(registry, age_ms, now, || self.next_serial());
+            if registry.refusals(now).next().is_some() {
                 self.refusal_slot(id).fetch_max(now + REFUSED_MS, Relaxed);
             }
         }

@@ -11,7 +11,7 @@ use super::{Clients, Key};
 use crate::uptake::ledger::StreamId;
 use crate::uptake::local::{self, MAX_LOCAL_CLIENTS};
 use crate::uptake::record::{Delivery, Report, Reporting, Stream};
-use crate::uptake::roster::Ending;
+use crate::uptake::registry::Ending;
 
 /// Each client of an environment adds a millisecond, so that the reports do not slow down the push that they follow.
 const MIN_REPORT_WITHIN_MS: u32 = 10;

@@ -20,7 +20,7 @@ const MAX_LAG_ENTRIES: u64 = 1_000;
 const MAX_LAG_BYTES: u64 = 4 << 20;
 
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Roster {
+pub(crate) struct MembershipView {
     pub(crate) members: BTreeMap<u64, Progress>,
     pub(crate) log_id: Option<LogId>,
     /// Whether an unfinished change left two sets of voters.
@@ -61,13 +61,18 @@ impl fmt::Display for Lag {
 
 impl Coordinator {
     /// Returns the members as this node sees them now. On a follower, no member counts as answering.
-    pub(crate) fn roster(&self) -> Roster {
-        self.roster_within(Silence::Usual)
+    pub(crate) fn membership_view(&self) -> MembershipView {
+        self.membership_view_within(Silence::Usual)
     }
 
     /// Counts a member as answering only if it answers a new call, because it may have died since its last heartbeat.
-    pub(super) async fn confirm(&self, roster: &mut Roster, nodes: &BTreeSet<u64>, patience: Duration) {
-        let late = self.roster_within(Silence::Tolerated).members;
+    pub(super) async fn confirm(
+        &self,
+        membership: &mut MembershipView,
+        nodes: &BTreeSet<u64>,
+        patience: Duration,
+    ) {
+        let late = self.membership_view_within(Silence::Tolerated).members;
         let asked = Vec::from_iter(nodes.iter().copied().filter(|id| *id != self.raft.id));
         let probe = |id, patience| {
             let may_answer = late.get(&id).is_some_and(|progress| progress.answers);
@@ -75,7 +80,7 @@ impl Coordinator {
         };
         let answers = ask_all(&asked, patience, probe, |answers| *answers).await;
         for (id, answers) in asked.into_iter().zip(answers) {
-            roster.members.entry(id).and_modify(|progress| progress.answers = answers);
+            membership.members.entry(id).and_modify(|progress| progress.answers = answers);
         }
     }
 
@@ -92,7 +97,7 @@ impl Coordinator {
     }
 
     /// With [`Silence::Tolerated`] a late member counts as answering, so the caller must probe it.
-    pub(super) fn roster_within(&self, silence: Silence) -> Roster {
+    pub(super) fn membership_view_within(&self, silence: Silence) -> MembershipView {
         let links = self.links.lock();
         self.raft.with_metrics(|metrics| {
             let config = &metrics.membership_config;
@@ -114,7 +119,7 @@ impl Coordinator {
                     if planted("lead-returns") { Eligibility::Eligible } else { links.eligibility(*node_id) };
                 (*node_id, Progress { member: member.clone(), voter, answers, behind, eligibility })
             });
-            Roster {
+            MembershipView {
                 members: members.collect(),
                 log_id: *config.log_id(),
                 joint: config.membership().get_joint_config().len() > 1,
@@ -124,7 +129,7 @@ impl Coordinator {
     }
 }
 
-impl Roster {
+impl MembershipView {
     /// Returns the members that answer, have caught up and are not drained.
     pub(crate) fn available(&self, fleet: &Fleet) -> impl Iterator<Item = (&u64, &Progress)> {
         self.members.iter().filter(|(node, progress)| {

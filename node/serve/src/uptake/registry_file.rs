@@ -1,8 +1,8 @@
-//! Keeps the rosters of a member or an edge in `<data_dir>/roster`, so that a restart hides no missing client
+//! Keeps the client registries of a member or an edge in `<data_dir>/roster`, so that a restart hides no missing client
 //! and no silent edge.
 //!
 //! ```text
-//! checksum of the rest   Unix milliseconds u64, big-endian   SavedRosters
+//! checksum of the rest   Unix milliseconds u64, big-endian   SavedRegistries
 //! ```
 //!
 //! Only one thread touches the file, so a hung disk holds up no request. It never syncs, because the Raft log shares the disk.
@@ -25,7 +25,7 @@ use tokio_util::sync::CancellationToken;
 use super::Uptake;
 use super::clients::Clients;
 use super::edges::Edges;
-use super::saved::SavedRosters;
+use super::saved::SavedRegistries;
 use crate::now_ms;
 
 /// A crash loses the arrivals and ends of one pause. That is a second, and one more for each 5,000 streams or so.
@@ -38,13 +38,13 @@ const REFRESH_MS: u64 = 10_000;
 const DISK_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The handle of the thread. Both channels signal by closing.
-pub struct RosterFile {
+pub struct RegistryFile {
     stop: mpsc::Sender<()>,
     ended: oneshot::Receiver<()>,
 }
 
-impl RosterFile {
-    /// Restores the rosters, and saves them from then on. A node that has never run misses no file.
+impl RegistryFile {
+    /// Restores the registries, and saves them from then on. A node that has never run misses no file.
     pub async fn open(data_dir: &Path, has_run_before: bool, uptake: &Uptake) -> io::Result<Self> {
         let (stop, stop_requested) = mpsc::channel();
         let (running, ended) = oneshot::channel();
@@ -53,7 +53,7 @@ impl RosterFile {
             return Ok(Self { stop, ended });
         }
         if has_run_before {
-            uptake.clients.restore(SavedRosters::lost(), 0);
+            uptake.clients.restore(SavedRegistries::lost(), 0);
         }
         let keeper = Keeper {
             path: data_dir.join("roster"),
@@ -71,7 +71,7 @@ impl RosterFile {
         Ok(Self { stop, ended })
     }
 
-    /// Saves the rosters once more when the node stops.
+    /// Saves the registries once more when the node stops.
     pub async fn close_on(self, stopping: CancellationToken) -> io::Result<()> {
         stopping.cancelled().await;
         drop(self.stop);
@@ -120,14 +120,14 @@ impl Keeper {
         last.at = self.clients.uptime_ms();
         let saved_at_ms = now_ms();
         let edges = self.edges.lock().save();
-        let rosters = SavedRosters { edges, ..self.clients.save() }.encode_to_vec();
-        if rosters.is_empty() && last.bytes == Some(0) {
+        let registries = SavedRegistries { edges, ..self.clients.save() }.encode_to_vec();
+        if registries.is_empty() && last.bytes == Some(0) {
             return;
         }
         let staged = self.path.with_extension("tmp");
-        let written = write_private(&staged, &seal(saved_at_ms, &rosters));
+        let written = write_private(&staged, &seal(saved_at_ms, &registries));
         match written.and_then(|()| fs::rename(&staged, &self.path)) {
-            Ok(()) => last.bytes = Some(rosters.len()),
+            Ok(()) => last.bytes = Some(registries.len()),
             Err(error) => {
                 // An outdated file would pass for a complete one.
                 _ = fs::remove_file(&self.path);
@@ -146,7 +146,7 @@ impl Keeper {
 struct LastSave {
     changes: u64,
     at: u64,
-    /// The size of the rosters. `None` if the file lacks them.
+    /// The size of the registries. `None` if the file lacks them.
     bytes: Option<usize>,
     has_warned: bool,
 }
@@ -155,18 +155,18 @@ fn write_private(path: &Path, bytes: &[u8]) -> io::Result<()> {
     File::options().write(true).create(true).truncate(true).mode(0o600).open(path)?.write_all(bytes)
 }
 
-fn seal(saved_at_ms: u64, rosters: &[u8]) -> Vec<u8> {
+fn seal(saved_at_ms: u64, registries: &[u8]) -> Vec<u8> {
     let time = saved_at_ms.to_be_bytes();
-    [&checksum::of([&time[..], rosters])[..], &time[..], rosters].concat()
+    [&checksum::of([&time[..], registries])[..], &time[..], registries].concat()
 }
 
-fn unseal(bytes: &[u8]) -> Option<(u64, SavedRosters)> {
+fn unseal(bytes: &[u8]) -> Option<(u64, SavedRegistries)> {
     let (stored, rest): (&checksum::Checksum, _) = bytes.split_first_chunk()?;
-    let (time, rosters) = rest.split_first_chunk::<8>()?;
-    if checksum::of([&time[..], rosters]) != *stored {
+    let (time, registries) = rest.split_first_chunk::<8>()?;
+    if checksum::of([&time[..], registries]) != *stored {
         return None;
     }
-    Some((u64::from_be_bytes(*time), SavedRosters::decode(rosters).ok()?))
+    Some((u64::from_be_bytes(*time), SavedRegistries::decode(registries).ok()?))
 }
 
 #[cfg(test)]
@@ -176,7 +176,7 @@ mod tests {
     use crate::uptake::{ClientId, Counted, MISSING_MS, parse, roll_call};
 
     #[test]
-    fn roster_file_keeps_an_open_stream_until_it_is_old_and_admits_damage() {
+    fn registry_file_keeps_an_open_stream_until_it_is_old_and_admits_damage() {
         let directory = tempfile::tempdir().unwrap();
         let path = directory.path().join("roster");
         let start =
@@ -193,9 +193,9 @@ mod tests {
         {
             fs::write(&path, bytes).unwrap();
             let next = start();
-            next.clients.restore(SavedRosters::lost(), 0);
+            next.clients.restore(SavedRegistries::lost(), 0);
             next.restore();
-            let mut counts = next.clients.roster(at, 2);
+            let mut counts = next.clients.progress_with_registry(at, 2);
             assert_eq!(roll_call(&mut [(0, &mut counts)], 2).len(), missing);
             assert_eq!(counts.roster.unwrap().has_forgotten, has_forgotten);
         }

@@ -33,7 +33,7 @@ const MAX_LESSER_ENTRIES: usize = MAX_ENTRIES / 2;
 pub(super) const MAX_REFUSED_PER_KEY: usize = 1_000;
 
 #[derive(Default)]
-pub(super) struct Roster {
+pub(super) struct ClientRegistry {
     ended: BTreeMap<EndedId, (Ended, Place)>,
     /// A refused client is an address, as it is for the limits.
     refused: BTreeMap<IpAddr, (Refusal, Place)>,
@@ -136,7 +136,7 @@ impl Drop for Place {
     }
 }
 
-impl Roster {
+impl ClientRegistry {
     pub(super) fn new(room: Arc<Room>) -> Self {
         Self { room, ..Self::default() }
     }

@@ -7,7 +7,7 @@ pub const MAX_STORED_BYTES: usize = 7 << 20;
 
 /// Switches and rollbacks may exceed each bound of a document by this much, so that a full document never blocks
 /// them. A switch adds one byte, so this suffices for all objects of a large document.
-pub const SWITCH_ROOM_BYTES: usize = 256 << 10;
+pub const SWITCH_HEADROOM_BYTES: usize = 256 << 10;
 
 /// The bound of a text that is made from `source_bytes` of a document. It rises only above the 4 MiB that default
 /// gRPC clients accept, so that a switch in a full document does not change what those clients get.
@@ -51,7 +51,7 @@ pub const MAX_ISSUER_RULES: usize = 1_000;
 /// The longest life of a token from a sign-in, because the provider cannot end it.
 pub const MAX_SIGN_IN_MS: u64 = 24 * 3_600 * 1_000;
 
-/// The valid tokens from sign-ins: twice what 10,000 sign-ins a day leave at the longest life. They take no room
+/// The valid tokens from sign-ins: twice what 10,000 sign-ins a day leave at the longest life. They take no capacity
 /// from [`MAX_OPERATORS`].
 pub const MAX_SIGN_INS: usize = 20_000;
 
@@ -101,15 +101,15 @@ pub const MAX_LISTED_IDS: usize = 10_000_000;
 /// An addition of up to this many ids may exceed a project's share. An operator makes one to block a user.
 pub const MAX_SMALL_IDS: usize = 10;
 
-/// The most that a project may hold of a shared bound, of which the other projects leave `room`: as much as it
+/// The most that a project may hold of a shared bound, of which the other projects leave `available`: as much as it
 /// leaves free (ADR 0031). Never change it, because replicas must agree.
-pub const fn max_share(room: usize) -> usize {
-    room / 2
+pub const fn max_share(available: usize) -> usize {
+    available / 2
 }
 
 /// Like [`max_share`], for an addition of up to [`MAX_SMALL_IDS`]: nine times what the project leaves free.
-pub const fn max_share_for_small_ids(room: usize) -> usize {
-    room * 9 / 10
+pub const fn max_share_for_small_ids(available: usize) -> usize {
+    available * 9 / 10
 }
 
 /// A starting SDK downloads the lists one after the other.

@@ -210,8 +210,8 @@ struct QueueSlot<'a, K> {
 
 impl<'a, K> QueueSlot<'a, K> {
     fn take(shared: &'a Shared<K>, units: u32) -> Result<Self, LimitError> {
-        let room = |waiting| (waiting < shared.max_waiting).then_some(waiting + 1);
-        if shared.waiting.fetch_update(Relaxed, Relaxed, room).is_err() {
+        let join_queue = |waiting| (waiting < shared.max_waiting).then_some(waiting + 1);
+        if shared.waiting.fetch_update(Relaxed, Relaxed, join_queue).is_err() {
             return Err(shared.refuse(units));
         }
         shared.waiting_units.fetch_add(u64::from(units), Relaxed);

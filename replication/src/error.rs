@@ -5,7 +5,7 @@ pub(crate) mod signal;
 use meridian_model::EnvironmentRef;
 use meridian_proto::text::utc;
 
-use crate::no_room::NoRoom;
+use crate::no_space::NoSpace;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Leader {
@@ -25,9 +25,9 @@ pub enum ProposeError {
     /// Not appended. No node takes it until an operator has mended the disks.
     #[error("too few voters can write: {0}")]
     ReadOnly(String),
-    /// Not appended. No node takes it until an operator has made room.
+    /// Not appended. No node takes it until an operator has freed disk space.
     #[error("{0}")]
-    NoRoom(NoRoom),
+    NoSpace(NoSpace),
     /// Not appended. Retry soon.
     #[error("the leader's disk is slow: a write has waited {waited_ms} ms for its sync")]
     SlowDisk { waited_ms: u64 },
@@ -54,7 +54,7 @@ pub enum ProposeError {
 impl ProposeError {
     /// Leaves out the names of the environments that the client may not read.
     pub fn hiding_unless(mut self, may_read: impl Fn(&EnvironmentRef) -> bool) -> Self {
-        if let Self::NoRoom(refusal) = &mut self {
+        if let Self::NoSpace(refusal) = &mut self {
             refusal.hide_unless(may_read);
         }
         self

@@ -22,7 +22,7 @@ use crate::member::reserve;
 use crate::member::{MemberState, NodeStatus, Running, Shutdown};
 use crate::membership::public_port::PublicPort;
 use crate::membership::{state_version, ticks};
-use crate::no_room::HistorySize;
+use crate::no_space::HistorySize;
 use crate::platform::offload;
 use crate::raft::quorum_age;
 use crate::reads::barrier::BarrierError;
@@ -175,10 +175,10 @@ impl Handle {
         };
         let _permit = timeout_at(deadline, self.proposed.acquire_many(bytes)).await.map_err(busy)?;
         let pending_bytes = (MAX_PENDING_BYTES - self.proposed.available_permits()) as u64;
-        if is_growth && let Err(refusal) = reserve::require_room(&self.state, pending_bytes).await {
-            // A repeat gets the outcome of its first attempt, which may have used up the room.
+        if is_growth && let Err(refusal) = reserve::require_space(&self.state, pending_bytes).await {
+            // A repeat gets the outcome of its first attempt, which may have used up the space.
             if !matches!(Box::pin(self.outcome(request_id, timeout)).await, Ok((Some(_), _))) {
-                return Err(ProposeError::NoRoom(refusal));
+                return Err(ProposeError::NoSpace(refusal));
             }
         }
         self.wait_for_disk(body.len(), deadline).await?;
@@ -291,8 +291,8 @@ impl Handle {
             let full = storage::Error::NoSpace { path: store.dirs.log.clone(), needed, free };
             return Err(ProposeError::ReadOnly(format!("on node {}, which leads, {full}", self.node_id())));
         }
-        let room = timeout_at(deadline, store.flushes.room()).await;
-        room.map_err(|_| ProposeError::SlowDisk { waited_ms: millis(store.flushes.longest_wait()) })
+        let waited = timeout_at(deadline, store.flushes.wait_for_capacity()).await;
+        waited.map_err(|_| ProposeError::SlowDisk { waited_ms: millis(store.flushes.longest_wait()) })
     }
 
     fn refused(&self, error: RaftError<TypeConfig, ClientWriteError<TypeConfig>>) -> ProposeError {

@@ -198,7 +198,7 @@ impl MemberState {
         reported.authorities = self.peers.authorities();
         reported.rivals = self.local.lookout.rivals();
         reported.reverted_voters = self.peers.reverted(self.raft.membership().voter_ids());
-        reported.spare_room = self.store.spare_room();
+        reported.spare_room = self.store.spare_space();
         reported.failing_probes_ms = self.coordinator.links.lock().failing_probes_ms().collect();
         reported.public_ports = self.coordinator.links.lock().public_ports.clone().into_iter().collect();
         let verdict = *self.coordinator.verdict.lock();

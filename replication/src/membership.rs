@@ -50,8 +50,8 @@ pub(crate) struct Coordinator {
     join: Join,
     pub(crate) max_state_version: u32,
     pub(crate) settings: SharedSettings,
-    /// The voters that answered the last comparison of clocks, with the room on their disks if they told it.
-    pub(crate) rooms: parking_lot::Mutex<BTreeMap<u64, Option<SpareRoom>>>,
+    /// The voters that answered the last comparison of clocks, with the space on their disks if they told it.
+    pub(crate) spare_space: parking_lot::Mutex<BTreeMap<u64, Option<SpareRoom>>>,
     pub(crate) links: parking_lot::Mutex<links::Links>,
     pub(crate) public_port: PublicPort,
     pub(crate) verdict: parking_lot::Mutex<progress::Verdict>,
@@ -79,7 +79,7 @@ impl Coordinator {
             join,
             max_state_version,
             settings,
-            rooms: parking_lot::Mutex::default(),
+            spare_space: parking_lot::Mutex::default(),
             links: parking_lot::Mutex::default(),
             public_port: PublicPort::default(),
             verdict: parking_lot::Mutex::default(),

@@ -3,12 +3,12 @@
 pub(crate) mod applied;
 pub(crate) mod compaction;
 pub(crate) mod disk;
+mod disk_budget;
 pub(crate) mod documents;
 mod legacy_catalog;
 pub(crate) mod machine;
 pub(crate) mod patches;
 pub(crate) mod publisher;
-mod room;
 pub(crate) mod store;
 #[cfg(test)]
 mod tests;

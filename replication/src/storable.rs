@@ -12,7 +12,7 @@ use crate::storage::log::MAX_ENTRY_BYTES;
 use crate::storage::snapshot::{MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta};
 use crate::types::{LeaderId, LogId, Membership, StoredMembership};
 
-/// Leaves room for the append request around the entry, which has the same bound as the log.
+/// Leaves space for the append request around the entry, which has the same bound as the log.
 const MAX_COMMAND_BYTES: usize = MAX_ENTRY_BYTES - (1 << 10);
 
 /// Bounds the part of a command that can end up in rows. A row holds texts of two commands at most, such as

@@ -95,7 +95,7 @@ unsafe extern "C" fn clock_gettime(clock: libc::clockid_t, out: *mut libc::times
         _ => monotonic_ns(),
     };
     let time = libc::timespec { tv_sec: (ns / 1_000_000_000) as i64, tv_nsec: (ns % 1_000_000_000) as i64 };
-    // SAFETY: the caller gives room for one.
+    // SAFETY: the caller provides space for one.
     unsafe { out.write(time) };
     0
 }

@@ -28,9 +28,9 @@ impl Log {
     }
 
     pub(super) fn write(&mut self, bytes: &[u8]) {
-        let room = PART_BYTES.saturating_sub(self.total_bytes).min(bytes.len());
+        let remaining = PART_BYTES.saturating_sub(self.total_bytes).min(bytes.len());
         if self.written.is_ok() {
-            self.written = self.file.write_all(&bytes[..room]);
+            self.written = self.file.write_all(&bytes[..remaining]);
         }
         self.total_bytes += bytes.len();
         self.tail.extend(bytes);

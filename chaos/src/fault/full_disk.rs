@@ -25,8 +25,8 @@ impl FullDisk {
 
 /// Allocates most of the free space at once, and writes the rest.
 fn fill(file: &mut File) -> io::Result<()> {
-    let room = fstatvfs(&*file)?;
-    let most = (room.f_bfree * room.f_frsize).saturating_sub(64 << 20);
+    let stats = fstatvfs(&*file)?;
+    let most = (stats.f_bfree * stats.f_frsize).saturating_sub(64 << 20);
     fallocate(&*file, FallocateFlags::empty(), 0, most)?;
     io::Seek::seek(file, io::SeekFrom::End(0))?;
     // Block by block, because a large write can fail while smaller ones still fit.

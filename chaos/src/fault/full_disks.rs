@@ -1,4 +1,4 @@
-//! Fills all disks. Publishes must be refused quickly and with the reason, and work again once there is room.
+//! Fills all disks. Publishes must be refused quickly and with the reason, and work again once there is space.
 
 use std::time::Duration;
 

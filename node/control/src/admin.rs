@@ -73,7 +73,7 @@ pub(crate) struct Shared {
     tails: Places,
     throttle: throttle::Throttle,
     pub(crate) identities: Identities,
-    /// Bounds the sign-ins that wait for the log, so that they leave its room to changes.
+    /// Bounds the sign-ins that wait for the log, so that they leave its capacity to changes.
     sign_ins: Semaphore,
 }
 

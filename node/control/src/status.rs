@@ -25,7 +25,7 @@ pub(crate) fn propose(error: &ProposeError, id: RequestId) -> Status {
         ProposeError::Unavailable { leader, .. } => redirect(text, leader.as_ref()),
         // Has no retry delay, so that clients give up at once. Has no reason, because released clients take an
         // unknown reason for a decision of the log.
-        ProposeError::ReadOnly(_) | ProposeError::NoRoom(_) => Status::resource_exhausted(text),
+        ProposeError::ReadOnly(_) | ProposeError::NoSpace(_) => Status::resource_exhausted(text),
         ProposeError::Busy | ProposeError::SlowDisk { .. } => busy(text),
         ProposeError::TooLarge(_) => Status::invalid_argument(text),
         ProposeError::Unknown => {

@@ -102,14 +102,14 @@ pub(crate) fn text_steps(bytes: usize) -> usize {
     1 + bytes / 8
 }
 
-/// Which of these costs fit into `room` together. The cheapest go first, so that a costly one takes no room from them.
-pub(crate) fn affordable(costs: &[usize], mut room: usize) -> Vec<bool> {
+/// Which of these costs fit into `remaining` together. The cheapest go first, so that a costly one takes no memory from them.
+pub(crate) fn affordable(costs: &[usize], mut remaining: usize) -> Vec<bool> {
     let mut order = Vec::from_iter(0..costs.len());
     order.sort_by_key(|index| costs[*index]);
     let mut fits = vec![false; costs.len()];
     for index in order {
-        let Some(left) = room.checked_sub(costs[index]) else { break };
-        room = left;
+        let Some(left) = remaining.checked_sub(costs[index]) else { break };
+        remaining = left;
         fits[index] = true;
     }
     fits

@@ -139,7 +139,7 @@ impl Engine {
 }
 
 impl Flag {
-    /// The caller has made sure that the engine has room for its rule.
+    /// The caller has made sure that its rule fits into the memory of the engine.
     fn new(key: &str, source: &str, set: &Set<'_>) -> Result<Self, Flaw> {
         let published = PublishedFlag::read(source)?;
         let mut metadata = set.metadata.clone();

@@ -3,8 +3,8 @@
 //! This crate is internal: its API may change in any release.
 //!
 //! An engine is built once from a document, and is then shared. Each flag fails alone: if it does not compile, if the
-//! engine has no room for it, or if its evaluation exceeds the [`Budget`]. A [`Review`] finds such flags before a client
-//! does. No error quotes a context, because a context is personal data.
+//! engine has no memory left for it, or if its evaluation exceeds the [`Budget`]. A [`Review`] finds such flags before
+//! a client does. No error quotes a context, because a context is personal data.
 
 mod budget;
 mod context;

@@ -94,7 +94,7 @@ impl Source {
 
 impl Pattern {
     pub(crate) fn is_match(&self, text: &str, meter: &mut Meter) -> Result<bool, Exceeded> {
-        // The cache has room for each state.
+        // The cache has space for each state.
         meter.charge(self.machine.get_nfa().states().len())?;
         meter.charge((2 * self.positions).saturating_mul(text.len() + 1))?;
         Ok(self.machine.is_match(&mut self.machine.create_cache(), text))

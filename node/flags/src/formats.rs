@@ -27,7 +27,7 @@ use bytes::Bytes;
 use change::{Accepted, Content};
 use collector::Findings;
 use dialect::Dialect;
-use meridian_model::bounds::{MAX_LARGE_DOCUMENT_BYTES, SWITCH_ROOM_BYTES};
+use meridian_model::bounds::{MAX_LARGE_DOCUMENT_BYTES, SWITCH_HEADROOM_BYTES};
 use meridian_model::document::Format;
 use meridian_model::id_list::IdListName;
 
@@ -93,7 +93,7 @@ pub(crate) fn stopping(of_type: Type) -> Option<&'static Stopping> {
 
 /// No write makes a longer document. The leader checks the lower bounds of each environment.
 pub(crate) fn max_checked_bytes(format: Format) -> usize {
-    max_document_bytes(format, MAX_LARGE_DOCUMENT_BYTES) + SWITCH_ROOM_BYTES
+    max_document_bytes(format, MAX_LARGE_DOCUMENT_BYTES) + SWITCH_HEADROOM_BYTES
 }
 
 #[derive(Clone, Copy)]

@@ -130,7 +130,7 @@ impl Admission {
         &self.0.traffic
     }
 
-    /// Waits for room in the byte budget, for a document that its responses share. Dropping the future leaves the queue.
+    /// Waits for capacity in the byte budget, for a document that its responses share. Dropping the future leaves the queue.
     pub async fn deliver(&self, project: &Name, bytes: u64) -> Result<BytePermit, LimitError> {
         let mut permit = BytePermit { requested: bytes, ..BytePermit::default() };
         if bytes > MAX_UNMETERED_BYTES {

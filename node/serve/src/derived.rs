@@ -1,7 +1,7 @@
 //! Holds all that a process derives from documents, within one budget (ADR 0049).
 //!
 //! A value goes when no region serves the release that owns it. Any value may go earlier, because its maker can make it
-//! again. So the budget refuses nothing, and no caller waits for room.
+//! again. So the budget refuses nothing, and no caller waits for capacity.
 
 mod ledger;
 mod owners;

@@ -1,4 +1,4 @@
-//! Lets a generated test run a real node with little room, or with a planted bug that the test must notice.
+//! Lets a generated test run a real node with little capacity, or with a planted bug that the test must notice.
 //!
 //! The faults apply to one thread. A build without debug assertions ignores them.
 
@@ -11,16 +11,16 @@ pub enum Bug {
 }
 
 /// Leaves 128 KiB for the events of client-side SDKs.
-const ROOM_DIVISOR: usize = 256;
+const CAPACITY_DIVISOR: usize = 256;
 
-const MIN_ROOM: usize = 32;
+const MIN_CAPACITY: usize = 32;
 
 thread_local! {
     static HAS_BEGUN: Cell<bool> = const { Cell::new(false) };
     static PLANTED: Cell<Option<Bug>> = const { Cell::new(None) };
 }
 
-/// Rooms that this thread creates from now on are small.
+/// Capacity pools that this thread creates from now on are small.
 pub fn begin(bug: Option<Bug>) {
     HAS_BEGUN.set(true);
     PLANTED.set(bug);
@@ -28,7 +28,7 @@ pub fn begin(bug: Option<Bug>) {
 
 pub(crate) fn capacity(usual: usize) -> usize {
     match cfg!(debug_assertions) && HAS_BEGUN.get() {
-        true => (usual / ROOM_DIVISOR).max(MIN_ROOM).min(usual),
+        true => (usual / CAPACITY_DIVISOR).max(MIN_CAPACITY).min(usual),
         false => usual,
     }
 }

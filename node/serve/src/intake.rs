@@ -18,18 +18,18 @@ use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use tokio_util::sync::CancellationToken;
 
+use crate::capacity::{CapacityPool, Claim, Client, Crowded};
 use crate::claimant::Claimant;
 use crate::events::batch::{BatchError, parts};
-use crate::events::forward::{NoRoom, Outbox};
+use crate::events::forward::{NoSpace, Outbox};
 use crate::events::relay::Relays;
 use crate::events::upstream::{self, Upstream};
 use crate::events::{Events, Received, Sender};
 use crate::render::coding::Coding;
-use crate::room::{Claim, Client, Crowded, Room};
 use crate::uptake::Uptake;
 use crate::workers::{Turn, Workers};
 
-/// Each lane's room for bodies that arrive or wait to be parsed. It fits thousands of usual batches, and at least seven
+/// Each lane's capacity for bodies that arrive or wait to be parsed. It fits thousands of usual batches, and at least seven
 /// of the largest.
 const SERVERS_BYTES: usize = 64 << 20;
 const CLIENT_SIDE_BYTES: usize = 32 << 20;
@@ -41,7 +41,7 @@ const MAX_QUEUED_BATCHES: usize = 1_000;
 /// An SDK has given its attempt up by then.
 const PARSER_TIMEOUT: Duration = Duration::from_secs(30);
 
-/// A member's claim has room for the publishes of this time.
+/// A member's claim has space for the publishes of this time.
 const YIELD_INTERVAL: Duration = Duration::from_secs(1);
 
 pub struct Intake {
@@ -58,7 +58,7 @@ pub struct Intake {
 }
 
 struct Lane {
-    room: Room,
+    pool: CapacityPool,
     parsers: Workers,
 }
 
@@ -80,7 +80,7 @@ pub struct Upload {
     pub(crate) sender: Sender,
     /// Whether an edge has counted its events already.
     pub(crate) is_counted: bool,
-    pub(crate) room: Claim,
+    pub(crate) claim: Claim,
 }
 
 #[derive(Debug, thiserror::Error)]
@@ -90,7 +90,7 @@ pub enum IntakeError {
     #[error("reading the batch was interrupted")]
     Interrupted,
     #[error(transparent)]
-    NoRoom(#[from] NoRoom),
+    NoSpace(#[from] NoSpace),
     #[error(transparent)]
     Crowded(#[from] Crowded),
     #[error("the upstream has not taken the batch: {0}")]
@@ -102,7 +102,7 @@ impl IntakeError {
     pub(crate) fn is_permanent(&self) -> bool {
         match self {
             Self::Batch(_) => true,
-            Self::Interrupted | Self::NoRoom(_) | Self::Crowded(_) => false,
+            Self::Interrupted | Self::NoSpace(_) | Self::Crowded(_) => false,
             Self::Upstream(error) => upstream::is_permanent(error),
         }
     }
@@ -121,7 +121,7 @@ impl Lane {
             Sender::Server => SERVERS_BYTES,
             Sender::ClientSide => CLIENT_SIDE_BYTES,
         };
-        Self { room: Room::new(bytes), parsers: Workers::new(PARSERS, MAX_QUEUED_BATCHES) }
+        Self { pool: CapacityPool::new(bytes), parsers: Workers::new(PARSERS, MAX_QUEUED_BATCHES) }
     }
 }
 
@@ -168,7 +168,7 @@ impl Intake {
 
     /// The claim that reads a batch's body.
     pub(crate) fn reserve(&self, claimant: Claimant<'_>, from: Option<SocketAddr>, sender: Sender) -> Claim {
-        self.lane(sender).room.claim(Client::new(claimant, from), CancellationToken::new())
+        self.lane(sender).pool.claim(Client::new(claimant, from), CancellationToken::new())
     }
 
     /// Waits until a body may be unpacked.
@@ -176,10 +176,10 @@ impl Intake {
         &self,
         project: &Name,
         sender: Sender,
-        room: &Claim,
+        claim: &Claim,
     ) -> Result<Turn, IntakeError> {
-        let turn = self.lane(sender).parsers.turn_of(project, room.client(), PARSER_TIMEOUT);
-        Ok(room.unless_displaced(turn).await?.ok_or(Crowded)?)
+        let turn = self.lane(sender).parsers.turn_of(project, claim.client(), PARSER_TIMEOUT);
+        Ok(claim.unless_displaced(turn).await?.ok_or(Crowded)?)
     }
 
     /// Returns whether a sink or a vendor will get the events. An edge with a place of its own passes nothing up.
@@ -195,10 +195,10 @@ impl Intake {
             match &all.upstream {
                 Some(spool) => outboxes.push(spool.clone()),
                 None => {
-                    let Upload { body, coding, session_id, sender, room, .. } = &upload;
+                    let Upload { body, coding, session_id, sender, claim, .. } = &upload;
                     let request =
                         upstream::request(&at, *sender, body.clone(), *coding, session_id.as_deref());
-                    let passed = room.unless_displaced(upstream.pass(&at, request)).await?;
+                    let passed = claim.unless_displaced(upstream.pass(&at, request)).await?;
                     if passed.as_ref().is_err_and(|error| upstream::is_permanent(error)) {
                         // The reader finds the same fault here, so that the client gets the answer of a node.
                         self.read(at, Upload { is_counted: true, ..upload }, Vec::new(), true).await?;
@@ -223,13 +223,13 @@ impl Intake {
         outboxes: Vec<Outbox>,
         is_passed: bool,
     ) -> Result<(), IntakeError> {
-        let Upload { body, coding, session_id, sender, is_counted, room } = upload;
-        let turn = self.turn(&at.project, sender, &room).await?;
+        let Upload { body, coding, session_id, sender, is_counted, claim } = upload;
+        let turn = self.turn(&at.project, sender, &claim).await?;
         let events = self.events.clone();
         let uptake = self.uptake.clone();
         let read = turn.run(move || {
             // Held here, because the work continues if the client disconnects.
-            let _room = room;
+            let _claim = claim;
             let mut malformed = 0;
             let dropped = parts::for_each(&body, coding, sender.max_unpacked_bytes(), |batch, json| {
                 let session_id = batch.session_id().or(session_id.as_deref().map(Into::into));

@@ -22,8 +22,8 @@
 //! | [`auth`] | SDK keys and operator tokens |
 //! | [`observability`] | metrics, traces, service levels and host status |
 //! | [`listener`] | connections and their limits |
-//! | [`room`] | the bytes and places that clients hold, shared fairly |
-//! | [`fault_injection`] | small rooms and planted bugs, for a generated test |
+//! | [`capacity`] | the bytes and places that clients hold, shared fairly |
+//! | [`fault_injection`] | small capacity pools and planted bugs, for a generated test |
 //! | `claimant` | the tenants that share streams and connections |
 //! | [`lifecycle`] | serving state and health |
 //! | [`objects`] | indexes of documents, and kept answers about their objects |
@@ -38,6 +38,7 @@
 
 pub mod admission;
 pub mod auth;
+pub mod capacity;
 mod claimant;
 pub mod config;
 pub mod counters;
@@ -57,7 +58,6 @@ pub mod protocols;
 pub mod reads;
 pub mod render;
 pub mod reviews;
-pub mod room;
 pub mod shares;
 pub mod tls;
 pub mod traffic;

@@ -242,7 +242,7 @@ async fn accept<S: Handler>(
         };
         match source.map(|source| places.enter(source)) {
             None => counts.rejected_from(Reason::Denied, address.ip()),
-            Some(Err(shortage)) => counts.lacked_room(shortage, address.ip()),
+            Some(Err(shortage)) => counts.count_shortage(shortage, address.ip()),
             Some(Ok(ticket)) => {
                 connections.spawn(context.clone().serve(socket, address, has_header, Arc::new(ticket)));
                 places.keep_pace().await;

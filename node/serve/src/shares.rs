@@ -45,7 +45,7 @@ impl<K: Hash + Eq + Clone> Shares<K> {
         Ok(Share { of: self.clone(), limits, amount })
     }
 
-    /// Like [`Self::take`], but waits for room.
+    /// Like [`Self::take`], but waits for capacity.
     pub async fn wait(&self, amount: usize, limits: Vec<(K, usize)>) -> Share<K> {
         loop {
             let released = self.released.notified();
@@ -128,12 +128,12 @@ pub(crate) struct ProjectSlots {
 impl ProjectSlots {
     /// Returns whether the project gets a further entry.
     pub(crate) fn take(&mut self, project: &Name, capacity: usize) -> bool {
-        let has_room = self.held.get(project).unwrap_or(&0) + self.total < capacity;
-        if has_room {
+        let has_capacity = self.held.get(project).unwrap_or(&0) + self.total < capacity;
+        if has_capacity {
             *self.held.entry(project.clone()).or_default() += 1;
             self.total += 1;
         }
-        has_room
+        has_capacity
     }
 }
 

@@ -98,7 +98,7 @@ const MAX_REJECTIONS_PER_PROJECT: usize = 10;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
-/// Leaves room for the names within the upstream's limit of 1 MB for a request.
+/// Leaves space for the names within the upstream's limit of 1 MB for a request.
 const MAX_REPORTED_EDGE_BYTES: usize = 640 << 10;
 
 pub struct Uptake {
@@ -223,7 +223,7 @@ impl Uptake {
                 let mut bytes = 0;
                 edges.extend(behind);
                 edges.retain_mut(|edge| {
-                    edges::make_room(edge, bytes, MAX_REPORTED_EDGE_BYTES);
+                    edges::trim_if_crowded(edge, bytes, MAX_REPORTED_EDGE_BYTES);
                     bytes += edge.encoded_len();
                     bytes <= MAX_REPORTED_EDGE_BYTES
                 });
@@ -303,7 +303,7 @@ impl Uptake {
         }
     }
 
-    /// `registry_bytes` is the room for registries, if they are wanted.
+    /// `registry_bytes` is the size limit for registries, if they are wanted.
     fn own(&self, id: u64, questions: &[UptakeQuestion], registry_bytes: Option<usize>) -> NodeUptake {
         let view = self.catalog.view();
         let staged = |at: &EnvironmentRef| view.directory.environment(at)?.staged;

@@ -11,14 +11,14 @@ use meridian_replication::platform::offload;
 use parking_lot::Mutex;
 use tokio::sync::Semaphore;
 
-use crate::room::{Client, Room};
+use crate::capacity::{CapacityPool, Client};
 
 /// The budget counts in units of this size. One unit stands for one thread.
 const THREAD_BYTES: u64 = 1 << 10;
 
 pub(crate) struct Workers {
     threads: ByteBudget<Name>,
-    waiting: Room,
+    waiting: CapacityPool,
     /// Lets one request of each client into the queue of `threads`.
     gates: Mutex<HashMap<Client, Weak<Semaphore>>>,
     max_waiting: usize,
@@ -36,7 +36,7 @@ impl Workers {
         let options = budget::Options { bytes, waiting: usize::MAX, assumed_bytes_per_s: bytes };
         Self {
             threads: ByteBudget::new(options, RetryAfter::default()),
-            waiting: Room::new(max_waiting),
+            waiting: CapacityPool::new(max_waiting),
             gates: Mutex::default(),
             max_waiting,
         }

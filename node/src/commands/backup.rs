@@ -62,7 +62,7 @@ async fn execute(global: Global, command: Backup) -> anyhow::Result<Option<Strin
         !target.exists().await? || command.overwrite,
         "{target} exists: choose another name, or pass --overwrite"
     );
-    // The directory of a local backup must have room for the file anyway.
+    // The directory of a local backup must have space for the file anyway.
     let mut received = temporary_file(&spool_directory(target.local().as_deref().and_then(Path::parent)))?;
     receive(global, &mut received, progress).await?;
     let archive = store(received.path(), &target, progress).await?;

@@ -32,7 +32,7 @@ pub fn run(source: Source, config: &Config, as_json: bool) -> BoxFuture<'_, anyh
 
 async fn restored(source: Source, config: &Config, as_json: bool) -> anyhow::Result<String> {
     let progress = Progress::printed(as_json);
-    // Downloads next to the data directory, because that disk must have room for the data anyway.
+    // Downloads next to the data directory, because that disk must have space for the data anyway.
     let (archive, fetched) =
         verified(&source.target, &spool_directory(config.data_dir.parent()), &progress).await?;
     let options = config.replication();

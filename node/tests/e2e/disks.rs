@@ -97,7 +97,7 @@ fn first_release(node: &Node) -> String {
 }
 
 /// The manual says to retry after the exit code `busy`.
-fn publish_when_there_is_room(cluster: &ManualCluster, document: &str) {
+fn publish_when_there_is_space(cluster: &ManualCluster, document: &str) {
     let publish = || Some(cluster.publish(document)).filter(|ran| ran.code != i32::from(exit::BUSY));
     eventually("the disks have room", SOON, publish).ok();
 }
@@ -132,7 +132,7 @@ fn full_disks_refuse_publishes_serve_reads_and_recover() {
 
     disks.iter().for_each(SmallDisk::free);
     cluster.nodes.iter().for_each(|node| wait_read_only(node, false));
-    publish_when_there_is_room(&cluster, "3");
+    publish_when_there_is_space(&cluster, "3");
     cluster.nodes.iter().for_each(|node| node.wait_serves("3"));
     cluster.wait_equal();
 }
@@ -195,7 +195,7 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     until("the mirror's switch-offs pass", || !run("get pay/copy").ok().contains("ENABLED"));
     run("rollback shop/live --to 1").ok();
     run("env set shop/live --keep-releases 2").ok();
-    publish_when_there_is_room(&cluster, "3");
+    publish_when_there_is_space(&cluster, "3");
     assert!(cluster.nodes.iter().all(|node| node.metric("meridian_raft_restarts_total") == Some(0.0)));
 }
 

@@ -116,7 +116,7 @@ fn gitops_recognizes_each_kind_of_change() {
         ("set ENV DIR/edit.json", "a"),
         ("set ENV DIR/edit.json --merge", "a"),
         ("rollback ENV a --to 1", "a"),
-        // These leave room for one id, and for none.
+        // These leave space for one id, and for none.
         (&*format!("delete ENV a {long} --message {message}"), &*long),
         (&*format!("delete ENV {long} --message {message}"), &*long),
     ] {

@@ -1,4 +1,4 @@
-//! Documents above 4,190,000 bytes, and the room that switches and rollbacks have above the bounds.
+//! Documents above 4,190,000 bytes, and the headroom that switches and rollbacks have above the bounds.
 
 use std::fs;
 

@@ -149,7 +149,7 @@ fn project_works_while_another_floods() {
 }
 
 #[test]
-fn request_bytes_of_a_project_leave_room_for_another() {
+fn request_bytes_of_a_project_leave_capacity_for_another() {
     let cluster = Cluster::start(&["--regions", "solo"]);
     let [loud, calm] = ["loud", "calm"].map(|project| Tenant::new(&cluster, project));
     let tokens =

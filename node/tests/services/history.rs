@@ -115,7 +115,7 @@ async fn answers_are_equal_with_and_without_records() {
         ("f0", &["1 added"][..]),
         ("flag/f20", &["20 set", "1 added"]),
         ("cart", &["8 deleted", "7 off", "6 set", "5 added"]),
-        // The record of version 9 names the first, and has no room for the second.
+        // The record of version 9 names the first, and has no space for the second.
         ("f200", &["9 set", "1 added"]),
         ("f299", &["9 set", "1 added"]),
         ("absent", &[]),

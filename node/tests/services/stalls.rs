@@ -1,7 +1,7 @@
-//! The law of room: whatever one client sends, or stops sending, light clients and operators are served.
+//! The law of capacity: whatever one client sends, or stops sending, light clients and operators are served.
 //!
-//! A real node has TLS, little room and timeouts of minutes, so only the fair rule can make room. From a seed, a heavy
-//! client fills it with requests that stop at random bytes. Light clients have the same keys, at other addresses.
+//! A real node has TLS, little capacity and timeouts of minutes, so only the fair rule can free capacity. From a seed,
+//! a heavy client fills it with requests that stop at random bytes. Light clients have the same keys, at other addresses.
 
 use std::net::SocketAddr;
 use std::ops::Range;
@@ -41,7 +41,7 @@ const OTHER_KEY: &str = "secret-bank-abcdefghijklmnop";
 
 const CONNECTIONS: usize = 64;
 
-/// More than any room of the node takes.
+/// More than any capacity pool of the node holds.
 const WAVE: usize = CONNECTIONS + 8;
 
 const HEAVY_HOST: u8 = 100;
@@ -239,7 +239,7 @@ impl Host {
         let routes =
             [[EVENTS, PAGE], [EVENTS, KEY], [EVENTS, OTHER_PAGE], [EVENTS, OTHER_KEY], [EVALUATE, PAGE]];
         for (host, [path, key]) in (10..).zip(routes) {
-            // A context of this size takes a turn, and its answer takes room.
+            // A context of this size takes a turn, and its answer takes capacity.
             let request = http1(["POST", path, key], 3_000, Layer::Http1);
             let served = async { finish(self.at(host).secure(self.http).await?, &request).await };
             served.await.with_context(|| format!("{path} with {key}"))?;
@@ -330,7 +330,7 @@ async fn stalled_client_harms_no_light_client() {
 }
 
 #[tokio::test]
-async fn law_of_room_notices_planted_bugs() {
+async fn law_of_capacity_notices_planted_bugs() {
     for bug in [Bug::RoomGoesInOrderOfArrival, Bug::LobbyGoesInOrderOfArrival] {
         assert!(first_breach(0..100, Some(bug)).await.is_some(), "{bug:?}");
     }

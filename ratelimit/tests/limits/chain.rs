@@ -135,16 +135,16 @@ async fn overrides_apply_at_once_to_their_target_only() {
 async fn flood_of_new_peers_stays_within_table() {
     let chain = chain(Options { peer: quota(0.01, 2), keys: 10_000, ..Options::default() });
     const STRANGERS: u32 = 100_000;
-    let room = 10_048; // rounded up to fill all shards
+    let capacity = 10_048; // rounded up to fill all shards
     // A known peer spends its burst.
     assert_eq!((0..5).map(|_| ask_without_key(&chain, u32::MAX)).filter(Result::is_ok).count(), 2);
     for stranger in 0..STRANGERS {
         let _ = ask_without_key(&chain, stranger);
     }
     let flooded = counts(&chain, Limit::Peer);
-    assert_eq!(flooded.keys, room);
-    assert_eq!(flooded.overflowed, u64::from(STRANGERS) - (room as u64 - 1));
-    assert_eq!(flooded.admitted, 2 + (room as u64 - 1) + 2, "those without a place shared one quota");
+    assert_eq!(flooded.keys, capacity);
+    assert_eq!(flooded.overflowed, u64::from(STRANGERS) - (capacity as u64 - 1));
+    assert_eq!(flooded.admitted, 2 + (capacity as u64 - 1) + 2, "those without a place shared one quota");
     assert!(ask_without_key(&chain, u32::MAX).is_err(), "a bucket in debt is not evicted");
 
     advance(Duration::from_secs(200)).await;

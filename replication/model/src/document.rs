@@ -9,10 +9,10 @@ use bytes::Bytes;
 pub use meridian_proto::documents::Format;
 use zstd::bulk::Compressor;
 
-use crate::bounds::{MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, SWITCH_ROOM_BYTES};
+use crate::bounds::{MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, SWITCH_HEADROOM_BYTES};
 use crate::ids::Digest;
 
-pub(crate) const MAX_OPENED_BYTES: usize = MAX_LARGE_DOCUMENT_BYTES + SWITCH_ROOM_BYTES;
+pub(crate) const MAX_OPENED_BYTES: usize = MAX_LARGE_DOCUMENT_BYTES + SWITCH_HEADROOM_BYTES;
 
 /// How [`Document::stored`] is encoded.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,7 +84,7 @@ impl Document {
         // zstd fails if it cannot allocate its window. The plain bytes are a valid fallback.
         let packed = (plain.len() > Self::PLAIN_BYTES).then(|| pack(&plain).ok()).flatten();
         let (encoding, stored) = match packed.filter(|packed| packed.len() < plain.len()) {
-            // The buffer has room for the plain bytes, and lives as long as the release.
+            // The buffer has space for the plain bytes, and lives as long as the release.
             Some(packed) => (Encoding::Zstd, Bytes::copy_from_slice(&packed)),
             None => (Encoding::Identity, plain),
         };

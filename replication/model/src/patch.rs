@@ -70,7 +70,7 @@ pub fn make(base: &[u8], plain: &[u8]) -> io::Result<Bytes> {
     compressor.set_parameter(CParameter::EnableLongDistanceMatching(true))?;
     compressor.set_parameter(CParameter::ChecksumFlag(true))?;
     compressor.context_mut().ref_prefix(base).map_err(failure)?;
-    // The buffer has room for the whole document.
+    // The buffer has space for the whole document.
     Ok(Bytes::copy_from_slice(&compressor.compress(plain)?))
 }
 

@@ -1,6 +1,6 @@
 //! What the writes during a stop have asked for its flag, so that a resume can serve that (ADR 0039).
 //!
-//! The stopped object keeps its rules, but has no room for its published switch: in plain JSON it may be only `false`.
+//! The stopped object keeps its rules, but has no space for its published switch: in plain JSON it may be only `false`.
 
 use crate::ids::{Digest, Version};
 

@@ -51,12 +51,12 @@ impl Shared {
         }
     }
 
-    /// The most that a project may hold after it has added `growth`, if the other projects leave `room`.
-    pub(crate) fn share(self, growth: usize, room: usize) -> usize {
+    /// The most that a project may hold after it has added `growth`, if the other projects leave `available`.
+    pub(crate) fn share(self, growth: usize, available: usize) -> usize {
         if self == Self::Ids && growth <= bounds::MAX_SMALL_IDS {
-            bounds::max_share_for_small_ids(room)
+            bounds::max_share_for_small_ids(available)
         } else {
-            bounds::max_share(room)
+            bounds::max_share(available)
         }
     }
 }

@@ -231,7 +231,7 @@ impl PeerService for Service {
         let requests = requests.then(move |request| {
             let flushes = flushes.clone();
             async move {
-                flushes.room().await;
+                flushes.wait_for_capacity().await;
                 request
             }
         });

@@ -1,7 +1,7 @@
 //! Keeps the last space of the voters' disks for emergencies (ADR 0045).
 //!
-//! Each member measures the room that it has beside its next snapshots and its reserve. The leader refuses growth unless
-//! a majority has room for it.
+//! Each member measures the space that it has beside its next snapshots and its reserve. The leader refuses growth unless
+//! a majority has space for it.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -16,7 +16,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::member::MemberState;
-use crate::no_room::{HistorySize, NoRoom};
+use crate::no_space::{HistorySize, NoSpace};
 use crate::platform::offload;
 
 /// A new byte is stored in the log and in two snapshots.
@@ -62,29 +62,32 @@ fn is_switch(pace: &Pace, facts: &Facts) -> bool {
         || !facts.leaving_pins.is_empty()
 }
 
-/// Refuses unless a majority of the voters has room for these bytes, which are not in the log yet.
-pub(crate) async fn require_room(state: &Arc<MemberState>, pending_bytes: u64) -> Result<(), NoRoom> {
-    let has_room = |room: &SpareRoom| {
-        let unmeasured_bytes = state.store.usage.bytes_since(room.index) + pending_bytes;
-        room.bytes >= COPIES * unmeasured_bytes
+/// Refuses unless a majority of the voters has space for these bytes, which are not in the log yet.
+pub(crate) async fn require_space(state: &Arc<MemberState>, pending_bytes: u64) -> Result<(), NoSpace> {
+    let has_space = |spare: &SpareRoom| {
+        let unmeasured_bytes = state.store.usage.bytes_since(spare.index) + pending_bytes;
+        spare.bytes >= COPIES * unmeasured_bytes
     };
-    let mut rooms = state.coordinator.rooms.lock().clone();
-    rooms.insert(state.raft.id, state.store.spare_room());
+    let mut spare_space = state.coordinator.spare_space.lock().clone();
+    spare_space.insert(state.raft.id, state.store.spare_space());
     let voters = state.raft.membership().voter_ids().count();
-    let nodes = full_voters(voters, rooms.iter().map(|(id, room)| (*id, room.as_ref().is_none_or(has_room))));
+    let nodes = full_voters(
+        voters,
+        spare_space.iter().map(|(id, spare)| (*id, spare.as_ref().is_none_or(has_space))),
+    );
     if nodes.is_empty() {
         return Ok(());
     }
     // Boxed, so that this rare path does not enlarge every proposal's future.
-    Err(NoRoom { nodes, histories: Box::pin(largest_histories(state)).await })
+    Err(NoSpace { nodes, histories: Box::pin(largest_histories(state)).await })
 }
 
-/// The voters without room, unless a majority answers and has room. A silent voter cannot take a stop for a full one.
+/// The voters without space, unless a majority answers and has space. A silent voter cannot take a stop for a full one.
 fn full_voters(voters: usize, answers: impl Iterator<Item = (u64, bool)> + Clone) -> Vec<u64> {
-    if answers.clone().filter(|(_, has_room)| *has_room).count() > voters / 2 {
+    if answers.clone().filter(|(_, has_space)| *has_space).count() > voters / 2 {
         return Vec::new();
     }
-    answers.filter(|(_, has_room)| !has_room).map(|(id, _)| id).collect()
+    answers.filter(|(_, has_space)| !has_space).map(|(id, _)| id).collect()
 }
 
 pub(crate) async fn largest_histories(state: &Arc<MemberState>) -> Vec<HistorySize> {
@@ -107,7 +110,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn growth_needs_a_majority_that_answers_and_has_room() {
+    fn growth_needs_a_majority_that_answers_and_has_space() {
         let full = |answers: &[bool]| full_voters(3, (1..).zip(answers.iter().copied()));
         assert_eq!(full(&[false, true, true]), [0; 0]);
         assert_eq!(full(&[false, true, false]), [1, 3]);
@@ -123,7 +126,7 @@ mod tests {
             bytes: 2_500_000,
         };
         let mut refusal =
-            NoRoom { nodes: vec![1], histories: vec![history("search", false), history("shop", true)] };
+            NoSpace { nodes: vec![1], histories: vec![history("search", false), history("shop", true)] };
         refusal.hide_unless(|at| at.project.as_str() == "shop");
         let expected = "are one that this token does not read (2.5 MB), shop/live (2.5 MB, deleted). ";
         assert!(refusal.to_string().contains(expected), "{refusal}");

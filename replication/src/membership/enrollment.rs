@@ -242,7 +242,7 @@ fn classify(
             )));
         }
         let now = known.moved_to(member);
-        check_room(membership, node_id, &now)?;
+        check_size(membership, node_id, &now)?;
         return Ok(if now == *known { Verdict::In } else { Verdict::Moved(now) });
     }
     let regions = &fleet.placement().regions;
@@ -256,12 +256,12 @@ fn classify(
             region = member.region,
         )));
     }
-    check_room(membership, node_id, member)?;
+    check_size(membership, node_id, member)?;
     Ok(Verdict::New)
 }
 
 /// Refuses an entry that grows the membership into [`RESERVED_BYTES`].
-fn check_room(membership: &MembershipView, node_id: u64, member: &Member) -> Result<(), JoinError> {
+fn check_size(membership: &MembershipView, node_id: u64, member: &Member) -> Result<(), JoinError> {
     let bytes = |changes: &[_]| {
         let largest = execute::largest_membership(membership, changes).map_err(JoinError::Retry)?;
         Ok::<_, JoinError>(storable::membership_bytes(&largest))

@@ -85,7 +85,7 @@ async fn compare_clocks(cluster: &Coordinator) {
     }
     let answers = join_all(voters.iter().map(|id| ask(cluster, *id))).await;
     let answers = Vec::from_iter(answers.into_iter().flatten());
-    *cluster.rooms.lock() = answers.iter().map(|answer| (answer.node_id, answer.room)).collect();
+    *cluster.spare_space.lock() = answers.iter().map(|answer| (answer.node_id, answer.spare)).collect();
     if answers.len() > voters.len() / 2 {
         let clocks = answers.into_iter().map(|answer| (answer.node_id, answer.clock)).collect();
         cluster.raft.clock.adjust(clocks, cluster.catalog.view().fresh_as_of_ms());
@@ -95,12 +95,12 @@ async fn compare_clocks(cluster: &Coordinator) {
 struct Answer {
     node_id: u64,
     clock: Sample,
-    room: Option<SpareRoom>,
+    spare: Option<SpareRoom>,
 }
 
 async fn ask(cluster: &Coordinator, node_id: u64) -> Option<Answer> {
     let began = Instant::now();
-    let (clock_ms, room) = if node_id == cluster.raft.id {
+    let (clock_ms, spare) = if node_id == cluster.raft.id {
         (now_ms(), None)
     } else {
         let member = cluster.raft.member(node_id)?;
@@ -113,7 +113,7 @@ async fn ask(cluster: &Coordinator, node_id: u64) -> Option<Answer> {
     (took <= TICK_INTERVAL).then(|| Answer {
         node_id,
         clock: Sample { at: began + took / 2, clock_ms },
-        room,
+        spare,
     })
 }
 

@@ -92,7 +92,7 @@ impl Acceptor {
                             let connection = Connection::new(Link::server(meter.attach(stream), meter, BULK), None);
                             return Some((Ok(connection), (acceptor, listener, pending)));
                         };
-                        if !make_room(&pending, ip, &tls) {
+                        if !admit_handshake(&pending, ip, &tls) {
                             tls.count_refused();
                             continue;
                         }
@@ -106,7 +106,7 @@ impl Acceptor {
 }
 
 /// Returns whether the address may begin another handshake.
-fn make_room(pending: &FuturesUnordered<Handshake>, ip: IpAddr, tls: &PeerTls) -> bool {
+fn admit_handshake(pending: &FuturesUnordered<Handshake>, ip: IpAddr, tls: &PeerTls) -> bool {
     let running = || pending.iter().filter(|handshake| !handshake.abort.is_aborted());
     let mut counts = BTreeMap::from([(ip, 0)]);
     for handshake in running() {

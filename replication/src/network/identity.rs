@@ -19,7 +19,7 @@ const TO_INCARNATION: &str = "meridian-to-incarnation";
 /// How a node refuses a call for an earlier incarnation. Released nodes say it only by these words.
 pub const OTHER_DIRECTORY: &str = "was known with another data directory";
 
-/// There is only one Raft group. The id leaves room for more.
+/// There is only one Raft group. The id allows for more.
 pub(crate) const GROUP_ID: u64 = 1;
 
 #[derive(Clone, Debug)]

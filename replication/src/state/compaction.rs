@@ -7,8 +7,8 @@ use openraft::async_runtime::watch::WatchReceiver as _;
 use tokio::sync::OwnedMutexGuard;
 use tokio::time::{Instant, sleep, timeout};
 
+use super::disk_budget::DiskBudget;
 use super::machine::StateMachine;
-use super::room::Room;
 use super::store::{Capture, Store};
 use crate::platform::offload;
 use crate::storage::Error;
@@ -47,7 +47,7 @@ pub(crate) async fn run(raft: &Raft, store: &Arc<Store>, sending: impl Fn() -> O
     let percent = fastrand::u64(THRESHOLD_PERCENT);
     loop {
         sleep(CHECK_INTERVAL).await;
-        let Some(room) = store.room() else { continue };
+        let Some(budget) = store.disk_budget() else { continue };
         let newest = newest_index(store);
         let (entries, bytes) = (entries_since_snapshot(raft, store), store.usage.bytes_since(newest));
         let sending = if bytes < MAX_LOG_BYTES { sending() } else { None };
@@ -56,15 +56,15 @@ pub(crate) async fn run(raft: &Raft, store: &Arc<Store>, sending: impl Fn() -> O
             let _ = raft.trigger().snapshot().await;
         }
         if let Some(upto) =
-            purge_target(store, &room).filter(|upto| sending.is_none_or(|sending| *upto <= sending))
+            purge_target(store, &budget).filter(|upto| sending.is_none_or(|sending| *upto <= sending))
         {
             let _ = raft.trigger().purge_log(upto).await;
         }
-        let max_bytes = room.newest_bytes.clamp(room.space.chunk_bytes(), MAX_LOG_BYTES);
+        let max_bytes = budget.newest_bytes.clamp(budget.space.chunk_bytes(), MAX_LOG_BYTES);
         let is_due = bytes > max_bytes * percent / 100
             || entries > MAX_LOG_ENTRIES * percent / 100
-            || room.awaits_patches
-            || frees_space(store, &room)
+            || budget.awaits_patches
+            || frees_space(store, &budget)
             || !store.has_fallback()
             || store.snapshot_error().is_some();
         if is_due && entries > 0 && sending.is_none() && Instant::now() >= retry_at {
@@ -125,19 +125,19 @@ fn entries_since_snapshot(raft: &Raft, store: &Store) -> u64 {
 }
 
 /// Whether new snapshots would free more than they write, or more than the disk has to spare.
-fn frees_space(store: &Store, room: &Room) -> bool {
-    let least_bytes = room.space.chunk_bytes();
+fn frees_space(store: &Store, budget: &DiskBudget) -> bool {
+    let least_bytes = budget.space.chunk_bytes();
     let log_bytes = store.usage.bytes_since(store.purge_limit().unwrap_or(0));
-    room.outdated_bytes() > room.next_bytes.max(least_bytes)
-        || room.outdated_bytes() + log_bytes > room.spare_bytes().max(least_bytes)
+    budget.outdated_bytes() > budget.next_bytes.max(least_bytes)
+        || budget.outdated_bytes() + log_bytes > budget.spare_bytes().max(least_bytes)
 }
 
 /// Never past the older snapshot, so that it can stand in for a damaged newest one.
-fn purge_target(store: &Store, room: &Room) -> Option<u64> {
-    let chunk_bytes = room.space.chunk_bytes();
+fn purge_target(store: &Store, budget: &DiskBudget) -> Option<u64> {
+    let chunk_bytes = budget.space.chunk_bytes();
     let retained_bytes = store.usage.stats().retained_bytes;
     // One chunk stays before the newest snapshot, so that a follower needs no snapshot after a short absence.
-    let kept_bytes = if retained_bytes > room.spare_bytes() { 0 } else { chunk_bytes };
+    let kept_bytes = if retained_bytes > budget.spare_bytes() { 0 } else { chunk_bytes };
     let upto = store.purge_limit()?.min(store.usage.index_before(newest_index(store), kept_bytes)?);
     let purged_bytes = retained_bytes.saturating_sub(store.usage.bytes_since(upto));
     // Each purge costs a sync, and only whole chunks free disk space.

@@ -35,7 +35,7 @@ impl Disk {
 /// Opens the log, attaches it to the store, and returns the committed state.
 pub(crate) fn restore(data_dir: &mut DataDir, store: &Store) -> Result<AppliedState, Error> {
     let began = Instant::now();
-    // An operator may have deleted it to make room.
+    // An operator may have deleted it to free disk space.
     data_dir.require_log()?;
     let dirs = data_dir.dirs();
     let snapshots = SnapshotDir::open(&dirs.snapshots, data_dir.cluster_id())?;

@@ -11,10 +11,10 @@ use parking_lot::Mutex;
 use tokio::sync::OwnedMutexGuard;
 
 use super::applied::AppliedState;
+use super::disk_budget::DiskBudget;
 use super::documents::{DocumentIndex, Location, Log, missing};
 use super::patches::{History, LastRebuilt, Source, histories};
-use super::room::Room;
-use crate::no_room::HistorySize;
+use crate::no_space::HistorySize;
 use crate::reads::catalog::View;
 use crate::storage::identity::{DataDir, GroupDirs};
 use crate::storage::log::{FlushTimes, LogFiles, LogStore, LogUsage};
@@ -38,7 +38,7 @@ pub(crate) struct Store {
     /// The snapshot before the newest one.
     previous: Mutex<Option<Outline>>,
     /// `None` before the first measurement.
-    room: Mutex<Option<Room>>,
+    disk_budget: Mutex<Option<DiskBudget>>,
     snapshot_lock: Arc<tokio::sync::Mutex<()>>,
     machine_lock: Arc<tokio::sync::Mutex<()>>,
     snapshot_error: Mutex<Option<String>>,
@@ -63,7 +63,7 @@ impl Store {
             documents: Mutex::default(),
             last_rebuilt: LastRebuilt::default(),
             previous: Mutex::default(),
-            room: Mutex::default(),
+            disk_budget: Mutex::default(),
             snapshot_lock: Arc::default(),
             machine_lock: Arc::default(),
             snapshot_error: Mutex::default(),
@@ -171,16 +171,16 @@ impl Store {
     }
 
     /// Fails if a snapshot of this state cannot fit on the disk.
-    pub(crate) fn require_room(&self, applied: &AppliedState) -> Result<(), Error> {
+    pub(crate) fn require_space(&self, applied: &AppliedState) -> Result<(), Error> {
         let directory = applied.state.directory();
         let documents_bytes = match directory.state_version() >= HISTORY_STATE_VERSION {
             true => self.documents.lock().settled_bytes(),
             false => self.documents.lock().bytes,
         };
-        self.snapshots.require_room(documents_bytes + rows_bytes(applied.state.tally().rows, directory))
+        self.snapshots.require_space(documents_bytes + rows_bytes(applied.state.tally().rows, directory))
     }
 
-    /// Measures the disk. The last room stays while a snapshot is written, because its file is already counted. Blocks.
+    /// Measures the disk. The last budget stays while a snapshot is written, because its file is already counted. Blocks.
     pub(crate) fn measure(&self, view: &View) -> Result<Space, Error> {
         let is_writing = || self.snapshot_lock.try_lock().is_err();
         let was_writing = is_writing();
@@ -190,7 +190,7 @@ impl Store {
             let documents = self.documents.lock();
             let newest = documents.snapshot();
             let takes_patches = view.directory.state_version() >= HISTORY_STATE_VERSION;
-            *self.room.lock() = Some(Room {
+            *self.disk_budget.lock() = Some(DiskBudget {
                 space,
                 index: view.revision,
                 next_bytes: documents.bytes + rows_bytes(rows, &view.directory),
@@ -202,16 +202,16 @@ impl Store {
         Ok(space)
     }
 
-    pub(super) fn room(&self) -> Option<Room> {
-        *self.room.lock()
+    pub(super) fn disk_budget(&self) -> Option<DiskBudget> {
+        *self.disk_budget.lock()
     }
 
     pub(crate) fn disk_claim(&self) -> Option<crate::DiskClaim> {
-        self.room().map(|room| room.claim())
+        self.disk_budget().map(|budget| budget.claim())
     }
 
-    pub(crate) fn spare_room(&self) -> Option<SpareRoom> {
-        self.room().map(|room| SpareRoom { bytes: room.spare_bytes(), index: room.index })
+    pub(crate) fn spare_space(&self) -> Option<SpareRoom> {
+        self.disk_budget().map(|budget| SpareRoom { bytes: budget.spare_bytes(), index: budget.index })
     }
 
     /// A document that several environments share counts in each of them.
@@ -227,7 +227,7 @@ impl Store {
     }
 
     fn write(&self, Capture { applied, documents }: &Capture) -> Result<SnapshotFile, Error> {
-        self.require_room(applied)?;
+        self.require_space(applied)?;
         let read = |digest: &Digest| {
             let location = documents.locate(digest).ok_or_else(|| missing(digest))?;
             // Asks for the log each time, so that `close` ends a long write.

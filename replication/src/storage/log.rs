@@ -8,7 +8,7 @@
 //!
 //! No call of openraft blocks its thread on the disk, because that thread sends the heartbeats. A write changes
 //! the `tail` and joins the `queue`, both in memory, and the `writer` passes it to raft-log. Callers wait for
-//! [`FlushTimes::room`], which bounds the queue.
+//! [`FlushTimes::wait_for_capacity`], which bounds the queue.
 //!
 //! A file that is cut between two records looks like a complete one.
 

@@ -128,7 +128,7 @@ impl SnapshotDir {
                     return Ok(());
                 }
                 let step_bytes = written_bytes - std::mem::replace(&mut checked_bytes, written_bytes);
-                self.require_room(step_bytes)
+                self.require_space(step_bytes)
             };
             for (key, value) in rows {
                 leave_margin(writer.length + value.len() as u64)?;
@@ -147,8 +147,8 @@ impl SnapshotDir {
         write().or_else(|error| files::remove_file(path).and(Err(error)))
     }
 
-    /// Fails unless so many bytes leave a margin, because a member without room for its log is read-only.
-    pub(crate) fn require_room(&self, bytes: u64) -> Result<(), Error> {
+    /// Fails unless so many bytes leave a margin, because a member without space for its log is read-only.
+    pub(crate) fn require_space(&self, bytes: u64) -> Result<(), Error> {
         let space = Space::measure(&self.dir)?;
         space.require(&self.dir, bytes + space.margin_bytes())
     }

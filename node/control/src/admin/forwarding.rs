@@ -15,11 +15,11 @@ use meridian_model::Role;
 use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use meridian_replication::platform::offload;
 use meridian_serve::auth::{self, Operator};
+use meridian_serve::capacity::{CapacityPool, Client};
 use meridian_serve::grpc::bodies::MessageBytes;
 use meridian_serve::grpc::call::TIMEOUT_HEADER;
 use meridian_serve::grpc::middleware::{GrpcService, Middleware};
 use meridian_serve::grpc::{MAX_SDK_REQUEST_BYTES, PREFIX_BYTES};
-use meridian_serve::room::{Client, Room};
 use meridian_serve::shares::{Holder, Share, Shares, holders};
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::body::Body;
@@ -33,7 +33,7 @@ use crate::status::LEADER_HEADER;
 /// The calls under way for one token, one project and the node. Each holds a connection to the leader.
 const MAX_CALLS: [usize; 3] = [8, 16, 32];
 
-/// Sign-ins need no token, so they get little room, and take none from the commands.
+/// Sign-ins need no token, so they get little capacity, and take none from the commands.
 const MAX_SIGN_INS: usize = 4;
 
 /// How soon a member that is still connecting notices an election.
@@ -46,10 +46,10 @@ const COMPRESSED_CALLS: [&str; 2] = ["/Publish", "/Write"];
 pub(super) struct Forwarding {
     admin: Admin,
     under_way: Shares<Account>,
-    sign_ins: Room,
+    sign_ins: CapacityPool,
 }
 
-/// Readers never take room from changes.
+/// Readers never take capacity from changes.
 #[derive(Clone, PartialEq, Eq, Hash)]
 struct Account {
     may_change: bool,
@@ -111,7 +111,7 @@ impl Middleware for Forwarding {
 
 impl Forwarding {
     pub(super) fn new(admin: Admin) -> Self {
-        Self { admin, under_way: Shares::default(), sign_ins: Room::new(MAX_SIGN_INS) }
+        Self { admin, under_way: Shares::default(), sign_ins: CapacityPool::new(MAX_SIGN_INS) }
     }
 
     fn take_place(&self, operator: &Operator) -> Option<Share<Account>> {
@@ -165,7 +165,7 @@ impl Forwarding {
     }
 }
 
-/// The message with its prefix. The byte budget has read that of an operator, and holds its room until the response.
+/// The message with its prefix. The byte budget has read that of an operator, and holds its reservation until the response.
 async fn read(head: &Parts, body: Body) -> Result<Bytes, Status> {
     let max_bytes = head.extensions.get().map_or(MAX_SDK_REQUEST_BYTES, |MessageBytes(bytes)| *bytes);
     let read = Limited::new(body, PREFIX_BYTES + max_bytes).collect().await;

@@ -109,7 +109,7 @@ async fn take_if_due(
     let written = BackupName::new(cluster_id, at_ms, revision);
     let target = place.child(&written.name())?;
     if let Some(path) = target.local() {
-        require_room(&path, size_bytes)?;
+        require_space(&path, size_bytes)?;
     }
     store(file.path(), &target, &super::Progress::default()).await?;
     *last = Some(began);
@@ -140,7 +140,7 @@ async fn remove_old(
 }
 
 /// Leaves the reserve for emergencies, because the node's data may be on the same disk.
-fn require_room(path: &Path, size_bytes: u64) -> anyhow::Result<()> {
+fn require_space(path: &Path, size_bytes: u64) -> anyhow::Result<()> {
     let Some(space) = path.ancestors().find_map(|path| Space::of(path).ok()) else { return Ok(()) };
     let (needed, free) = (size_bytes + space.reserve_bytes(), space.free_bytes);
     anyhow::ensure!(

@@ -32,12 +32,12 @@ const MAX_SESSIONS: usize = 12;
 /// As many as a browser sends at once.
 const MAX_SESSIONS_PER_TOKEN: usize = 6;
 
-/// For the tokens of one project. It leaves room for the aborts of other projects.
+/// For the tokens of one project. It leaves capacity for the aborts of other projects.
 const MAX_SESSIONS_PER_PROJECT: usize = 8;
 
 type Method<'a, T, R> = fn(&'a Admin, Request<T>) -> BoxFuture<'a, Result<Response<R>, Status>>;
 
-/// Queries never take room from changes, so that readers cannot keep an abort out.
+/// Queries never take capacity from changes, so that readers cannot keep an abort out.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Account {
     is_change: bool,

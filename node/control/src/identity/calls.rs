@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 
 use meridian_api::provider::ProviderError;
 use meridian_proto::admin_v2::SignInRequest;
-use meridian_serve::room::{Client, Room};
+use meridian_serve::capacity::{CapacityPool, Client};
 use prost::Message as _;
 use quick_cache::sync::Cache;
 use sha2::{Digest as _, Sha256};
@@ -26,12 +26,12 @@ type Answer<T> = Result<T, ProviderError>;
 pub(super) struct Calls<T> {
     /// By the digest of the request. It covers the new operator token, so only the sender finds its answer.
     answers: Cache<[u8; 32], watch::Receiver<Option<Answer<T>>>>,
-    under_way: Room,
+    under_way: CapacityPool,
 }
 
 impl<T: Clone + Send + Sync + 'static> Calls<T> {
     pub(super) fn new() -> Self {
-        Self { answers: Cache::new(MAX_KEPT), under_way: Room::new(MAX_UNDER_WAY) }
+        Self { answers: Cache::new(MAX_KEPT), under_way: CapacityPool::new(MAX_UNDER_WAY) }
     }
 
     /// `call` must end by a deadline of its own.

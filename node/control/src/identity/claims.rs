@@ -16,7 +16,7 @@ const NAMES: [&str; 3] = ["email", "preferred_username", "name"];
 /// A refusal travels in a gRPC header of at most 8 KiB, where a byte may take three.
 const MAX_SHOWN_BYTES: usize = 2_000;
 
-/// Leaves room for other claims beside a long list of groups.
+/// Leaves space for other claims beside a long list of groups.
 const MAX_SHOWN_VALUE_BYTES: usize = 500;
 
 #[derive(Clone, Debug, Deserialize)]

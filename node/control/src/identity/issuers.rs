@@ -71,7 +71,7 @@ impl Published {
 
 impl Issuers {
     pub(crate) fn new() -> Self {
-        // Has room to spare, because an eviction would end the pause of an issuer.
+        // Has spare capacity, because an eviction would end the pause of an issuer.
         Self(Cache::new(4 * MAX_ISSUERS))
     }
 

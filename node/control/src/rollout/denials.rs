@@ -93,7 +93,7 @@ impl Denied {
         };
         let lasts_ms = match state {
             _ if denial.asker() == Asker::Edge => EDGE_DENIED_MS,
-            // No registry shows the return of the clients that have found no room.
+            // No registry shows the return of the clients that did not fit.
             KeyState::Valid if denial.address.is_empty() => REFUSED_MS,
             _ => MISSING_MS,
         };

@@ -45,7 +45,7 @@ pub(super) async fn submit(
         }
         What::Objects { .. } | What::Rollback(_) | What::List(..) => None,
     };
-    let mut has_room = true;
+    let mut has_space = true;
     for _ in 0..MAX_ATTEMPTS {
         let view = job.log.view();
         let mirror = must_mirror(&view.directory, &write.at, asked.source)?;
@@ -55,7 +55,7 @@ pub(super) async fn submit(
                 list::prepare_mirrored_list(&job.on(&view), name, change).await?
             }
             (None, _, Some(sent)) => {
-                document::prepare_mirrored(&job.on(&view), mirror, sent, has_room).await?
+                document::prepare_mirrored(&job.on(&view), mirror, sent, has_space).await?
             }
             (None, _, None) => return Err(WriteError::Interrupted),
         };
@@ -70,8 +70,10 @@ pub(super) async fn submit(
         };
         match receipt {
             Err(WriteError::Refused(Refusal::Stale)) => {}
-            Err(WriteError::Propose { error: ProposeError::NoRoom(_), .. }) if has_room && sent.is_some() => {
-                has_room = false;
+            Err(WriteError::Propose { error: ProposeError::NoSpace(_), .. })
+                if has_space && sent.is_some() =>
+            {
+                has_space = false;
             }
             receipt => return receipt,
         }

@@ -246,7 +246,8 @@ impl<'a> Job<'a> {
         record_changes(&self.log, &self.documents, &mut prepared).await;
         let Prepared { mutation, mut facts, receipt } = prepared;
         let mutation = mutation.ok_or(WriteError::Interrupted)?;
-        // The log checks the bound of the queue before it takes facts, so the drops go ahead. The turn keeps their room free.
+        // The log checks the bound of the queue before it takes facts, so the drops go ahead.
+        // The turn keeps their places free.
         if let Some(drops) = facts.take_if(|_| matches!(receipt.effect, Effect::Queued(_))) {
             Box::pin(self.log.amend(drops)).await?;
         }

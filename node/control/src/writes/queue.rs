@@ -25,7 +25,7 @@ use tokio::time::Instant;
 use uuid::Uuid;
 
 pub(super) use self::stops::overtake;
-use self::stops::{earlier_ticket, is_plain_stop, is_urgent_stop, make_room};
+use self::stops::{earlier_ticket, evict_for_stop, is_plain_stop, is_urgent_stop};
 use super::attempt::{Attempt, Prepared};
 use super::error::as_argument;
 use super::objects::message::what_was_done;
@@ -104,7 +104,8 @@ pub(super) async fn enqueue(
     } else {
         let has_precedence = change.only_stops() && !planted("full-queue-refuses-stop");
         while let Some(problem) = why_full(&queue, &change) {
-            let dropped = if has_precedence { make_room(&change, &mut queue, &mut receipt) } else { None };
+            let dropped =
+                if has_precedence { evict_for_stop(&change, &mut queue, &mut receipt) } else { None };
             drops.push(dropped.ok_or_else(|| Conflict::QueueFull { at: at.clone(), problem })?);
         }
         receipt.effect = Effect::Queued(Queued { others: queue.len(), ..place });
@@ -296,7 +297,7 @@ impl Writes {
             }
         }
         match job.check(view).await {
-            // The cluster has no room for another rollout now, which is not the fault of this change.
+            // The cluster has no capacity for another rollout now, which is not the fault of this change.
             Err(error @ WriteError::Refused(Refusal::LimitReached { .. } | Refusal::ShareReached { .. })) => {
                 Err(error)
             }

@@ -22,7 +22,7 @@ pub(crate) const MAX_OBJECT_CHANGES: usize = 10_000;
 /// Each version that objects are taken from holds an index in memory.
 const MAX_OLD_VERSIONS: usize = 4;
 
-/// Leaves room in the message of a change of objects for what was done.
+/// Leaves space in the message of a change of objects for what was done.
 const MAX_OBJECTS_MESSAGE_BYTES: usize = MAX_TEXT_BYTES - 128;
 
 /// As many as an environment has pins. Each name is compared with each pin.

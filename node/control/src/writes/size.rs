@@ -5,7 +5,7 @@ use std::time::Duration;
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats::max_document_bytes;
 use meridian_model::bounds::{
-    MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, MAX_STORED_BYTES, SWITCH_ROOM_BYTES,
+    MAX_DOCUMENT_BYTES, MAX_LARGE_DOCUMENT_BYTES, MAX_STORED_BYTES, SWITCH_HEADROOM_BYTES,
 };
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Format};
@@ -59,15 +59,15 @@ impl Bounds<'_> {
     }
 
     pub(super) fn check_rollback(&self, document: &Document) -> Result<(), WriteError> {
-        self.check_length(document.format, document.size_bytes, SWITCH_ROOM_BYTES)?;
-        check_stored(document, SWITCH_ROOM_BYTES)
+        self.check_length(document.format, document.size_bytes, SWITCH_HEADROOM_BYTES)?;
+        check_stored(document, SWITCH_HEADROOM_BYTES)
     }
 
     /// A switch passes whatever the setting is, and so does a change that does not lengthen the document. The edit has
     /// held both against the highest bound.
     pub(super) fn check_edit(&self, edited: &Edited, only_switches: bool) -> Result<(), WriteError> {
         if only_switches {
-            check_stored(&edited.document, SWITCH_ROOM_BYTES)
+            check_stored(&edited.document, SWITCH_HEADROOM_BYTES)
         } else if edited.new.document().len() <= edited.old.document().len() {
             check_stored(&edited.document, 0)
         } else {
@@ -94,14 +94,14 @@ impl Bounds<'_> {
         max_document_bytes(format, served_bytes) as u64
     }
 
-    fn check_length(&self, format: Format, bytes: u64, room_bytes: usize) -> Result<(), WriteError> {
+    fn check_length(&self, format: Format, bytes: u64, headroom_bytes: usize) -> Result<(), WriteError> {
         let at = self.at;
         let limit = self.limit(format);
-        if bytes <= limit + room_bytes as u64 {
+        if bytes <= limit + headroom_bytes as u64 {
             return Ok(());
         }
         let highest = max_document_bytes(format, MAX_LARGE_DOCUMENT_BYTES);
-        if bytes > (highest + room_bytes) as u64 {
+        if bytes > (highest + headroom_bytes) as u64 {
             return Err(too_large(format!(
                 "{bytes} bytes, and a {format} document has {highest} bytes at most: split it over several environments"
             )));
@@ -121,9 +121,9 @@ impl Bounds<'_> {
 }
 
 /// This bound is the same in all environments.
-pub(super) fn check_stored(document: &Document, room_bytes: usize) -> Result<(), WriteError> {
+pub(super) fn check_stored(document: &Document, headroom_bytes: usize) -> Result<(), WriteError> {
     let bytes = document.stored.len();
-    if bytes <= MAX_STORED_BYTES + room_bytes {
+    if bytes <= MAX_STORED_BYTES + headroom_bytes {
         return Ok(());
     }
     Err(too_large(format!(

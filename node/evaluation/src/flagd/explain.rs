@@ -50,16 +50,16 @@ impl Chain {
         let own = key.and_then(|_| PublishedFlag::read(source).ok()).map(|flag| flag.metadata());
         let chosen = own.iter().chain([&set.metadata]).find(|it| it.contains_key(Hashing::MEMBER));
         let hashings = chosen.map_or(vec![Hashing::Text, Hashing::Cbor], |it| vec![Hashing::of(it)]);
-        let mut room_bytes = MAX_ENGINE_BYTES;
+        let mut remaining_bytes = MAX_ENGINE_BYTES;
         let flag = key.map(|key| {
             let admitted = set.admit([set::outline(source)].iter()).swap_remove(0);
-            room_bytes -= admitted.as_ref().unwrap_or(&0);
+            remaining_bytes -= admitted.as_ref().unwrap_or(&0);
             admitted
                 .and_then(|_| Flag::new(key, source, &set))
                 .unwrap_or_else(|flaw| Flag::failing(key, &flaw))
         });
         let evaluators = &set.evaluators;
-        let mut scope = Scope { key, evaluators, attributes, room_bytes };
+        let mut scope = Scope { key, evaluators, attributes, remaining_bytes };
         let links = model.rules.iter().map(|rule| Link::new(rule, &mut scope)).collect();
         let is_member = key.is_none().then(|| scope.condition(json!({"$ref": object.name()})));
         Ok(Self { flag, hashings, state: model.state, links, is_member })

@@ -24,7 +24,7 @@ pub(super) struct Scope<'a> {
     pub(super) evaluators: &'a Evaluators,
     pub(super) attributes: &'a mut Attributes,
     /// The memory that is left for compiled rules.
-    pub(super) room_bytes: usize,
+    pub(super) remaining_bytes: usize,
 }
 
 pub(super) struct Part {
@@ -65,7 +65,7 @@ impl Scope<'_> {
 
     pub(super) fn part(&mut self, logic: &Value) -> Result<Part, Unknown> {
         // The compiler refuses cycles and bounds the size, so it comes before the survey.
-        let rule = Rule::compile_within(logic, self.evaluators, &mut self.room_bytes)?;
+        let rule = Rule::compile_within(logic, self.evaluators, &mut self.remaining_bytes)?;
         let mut reads = Reads::default();
         self.survey(logic, Expectation::default(), &mut reads)?;
         Ok(Part { rule, key: self.key.unwrap_or_default().to_owned(), reads })

@@ -27,14 +27,14 @@ struct Compiler<'a> {
 }
 
 impl Rule {
-    /// Takes its memory from `room_bytes`.
+    /// Takes its memory from `remaining_bytes`.
     pub(super) fn compile_within(
         rule: &Value,
         evaluators: &Evaluators,
-        room_bytes: &mut usize,
+        remaining_bytes: &mut usize,
     ) -> Result<Self, Flaw> {
         let bytes = evaluators.bytes_of(&Outline::of(rule)?)?;
-        *room_bytes = room_bytes.checked_sub(bytes).ok_or(Flaw::TooLarge)?;
+        *remaining_bytes = remaining_bytes.checked_sub(bytes).ok_or(Flaw::TooLarge)?;
         Self::compile(rule, evaluators)
     }
 

@@ -47,7 +47,7 @@ impl Flaw {
     }
 }
 
-/// Marks the patterns that do not parse, or for which the engine has no room.
+/// Marks the patterns that do not parse, or for which the engine has no memory left.
 pub(super) fn check_patterns(conditions: &mut [Condition]) {
     let cost = |bytes: &dyn Fn(usize, &crate::pattern::Source) -> usize| {
         let sources = conditions.iter().map(Condition::pattern_source).enumerate();

@@ -25,7 +25,7 @@ pub(crate) fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
     let new = read(new);
     let old_strategies = HashSet::<_>::from_iter(items(&old["strategies"]).iter().map(parameters));
     let old_constraints = HashSet::<_>::from_iter(constraints(&old));
-    let mut room_bytes = MAX_PATTERNS_BYTES;
+    let mut remaining_bytes = MAX_PATTERNS_BYTES;
     let flaw = with_stack(COMPILING_OPERATORS, || {
         let mut strategies =
             items(&new["strategies"]).iter().filter(|it| !old_strategies.contains(&parameters(it)));
@@ -37,7 +37,7 @@ pub(crate) fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
                     match document::constraint(&Constraint::deserialize(constraint).ok()?) {
                         Ok(Compiled::Test(_)) => None,
                         Ok(Compiled::Pattern { source, .. }) => {
-                            let unusable = judge(&source, &mut room_bytes)?;
+                            let unusable = judge(&source, &mut remaining_bytes)?;
                             Some(Flaw::of_pattern(&source, unusable))
                         }
                         Err(flaw) => Some(flaw),
@@ -50,12 +50,12 @@ pub(crate) fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
     })
 }
 
-/// `None` if the pattern works, or if the check has no room left for it.
-fn judge(source: &Source, room_bytes: &mut usize) -> Option<Unusable> {
-    *room_bytes = room_bytes.checked_sub(source.reading_bytes())?;
+/// `None` if the pattern works, or if the check has no memory left for it.
+fn judge(source: &Source, remaining_bytes: &mut usize) -> Option<Unusable> {
+    *remaining_bytes = remaining_bytes.checked_sub(source.reading_bytes())?;
     match source.compiled_bytes() {
         Ok(bytes) => {
-            *room_bytes = room_bytes.checked_sub(bytes)?;
+            *remaining_bytes = remaining_bytes.checked_sub(bytes)?;
             (!source.is_portable(bytes)).then_some(Unusable::TooLarge)
         }
         Err(unusable) => Some(unusable),

@@ -1,4 +1,4 @@
-//! Decides which features work in their document: those whose segments compile, and whose patterns have room.
+//! Decides which features work in their document: those whose segments compile, and whose patterns fit into memory.
 //!
 //! Only patterns can take much more memory than their text, so only they compete for it.
 
@@ -24,7 +24,7 @@ pub(super) struct Audit<'a> {
 enum Usability {
     Usable,
     Unusable(Unusable),
-    NoRoom,
+    OverBudget,
 }
 
 #[derive(Clone)]
@@ -40,7 +40,7 @@ pub(super) enum Effect {
     /// The feature is off here, and in each SDK with Yggdrasil.
     DoesNotCompile,
     /// The feature is off here.
-    HasNoRoom,
+    IsOverBudget,
     /// A pattern matches nothing, here and in each SDK with Yggdrasil.
     NeverMatches,
     /// Its parent is off here. Only a review looks for this, because the engine follows a parent by itself.
@@ -104,14 +104,14 @@ impl<'a> Audit<'a> {
             Usability::Unusable(unusable) => {
                 (Effect::NeverMatches, Flaw::of_pattern(source, *unusable).cause)
             }
-            Usability::NoRoom => {
+            Usability::OverBudget => {
                 let pattern = Quoted(&source.text);
                 let limit = MAX_PATTERNS_BYTES >> 20;
                 let cause = format!(
                     "the patterns of this document take over {limit} MB, and {pattern} is among the largest: write \
                      [A-Za-z0-9_] for \\w, and + for a range such as {{1,64}}"
                 );
-                (Effect::HasNoRoom, cause)
+                (Effect::IsOverBudget, cause)
             }
         };
         Some(Finding { flaw: Flaw { place: place.clone(), cause }, segment: None, effect })
@@ -134,7 +134,7 @@ fn admit(
             Some(Err(unusable)) => Usability::Unusable(unusable),
             Some(Ok(bytes)) if fits && is_portable(source, bytes) => Usability::Usable,
             Some(Ok(_)) if fits => Usability::Unusable(Unusable::TooLarge),
-            Some(Ok(_)) | None => Usability::NoRoom,
+            Some(Ok(_)) | None => Usability::OverBudget,
         };
         (source, verdict)
     });

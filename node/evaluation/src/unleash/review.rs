@@ -76,7 +76,7 @@ fn fault(feature: &Needs, owner: &str, finding: &Finding) -> Fault {
     let name = short(&feature.name);
     let effect = match finding.effect {
         Effect::DoesNotCompile => format!("{name} is off for all users of {READERS}"),
-        Effect::HasNoRoom => format!("{name} is off for all users of browsers and phones"),
+        Effect::IsOverBudget => format!("{name} is off for all users of browsers and phones"),
         Effect::LosesParent => format!("{name} may give browsers and phones another result than SDKs"),
         Effect::NeverMatches => format!("a pattern of {name} matches nothing for {READERS}"),
     };

@@ -84,7 +84,7 @@ impl Rewording {
             }
             (Some(true), _) => stops::enabled(of_type, object, layout),
             (Some(false), _) => stops::stop_or_switch_off(of_type, object, layout),
-            // The writers of rules keep the switch, and only a JSON object has room for it.
+            // The writers of rules keep the switch, and only a JSON object has space for it.
             (None, Some(old)) if matches!(self.content, Content::Text(_)) && new.starts_with('{') => {
                 stops::as_in(of_type, Node::of(old), object, layout)
             }

@@ -12,7 +12,7 @@ pub(crate) struct Dialect {
     pub(super) title: &'static str,
     /// A document without objects. A map or list that an edit adds begins as it does here, or else as `{}`.
     pub(crate) empty: &'static str,
-    /// Room for what nodes add to a document when they serve it.
+    /// Headroom for what nodes add to a document when they serve it.
     pub(super) envelope_bytes: usize,
     /// Validates a document that is JSON.
     pub(super) check: fn(Node<'_>, &mut Findings),

@@ -26,7 +26,7 @@ use crate::json::{Kind, Members, Node, find};
 use crate::objects::structure::{SharedConditions, Structure};
 use crate::objects::{SAFE_VALUE, STOP_RECORD};
 
-/// Room for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
+/// Headroom for `has_updates`, `time` and `checksum`, which the server adds to a Statsig document. It has slack
 /// for one more member, because raising it would make published documents too large to serve.
 pub const STATSIG_ENVELOPE_BYTES: usize = 128;
 

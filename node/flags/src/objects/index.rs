@@ -202,10 +202,10 @@ impl Index {
     /// would make the text longer than a document.
     pub fn text(&self, object: &Object) -> String {
         let source = self.source(object);
-        let mut room_bytes = max_derived_bytes(source.len()).saturating_sub(source.len());
+        let mut remaining_bytes = max_derived_bytes(source.len()).saturating_sub(source.len());
         let conditions = self.condition_places(object.of_type, source).into_iter().filter_map(|place| {
             let span = &self.conditions.get(&*place.string()?)?.span;
-            room_bytes = room_bytes.checked_sub(span.len())?;
+            remaining_bytes = remaining_bytes.checked_sub(span.len())?;
             Some((place, self.slice(span)))
         });
         Layout::INDENTED.write(&splice(source, conditions))

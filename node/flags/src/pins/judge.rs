@@ -444,7 +444,7 @@ fn pin_objects(
 ) {
     let kept = ruling.hits.iter().filter(|hit| hit.effect == Effect::Kept).map(|hit| hit.pin.id.clone());
     let kept = BTreeSet::from_iter(kept);
-    let mut room = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
+    let mut remaining = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
     let mut named = Vec::from_iter(named);
     named.sort_by_key(|named| (named.intent != Intent::Stop, named.intent != Intent::Off));
     for Named { id, intent, maker, .. } in named {
@@ -461,9 +461,9 @@ fn pin_objects(
         let value = (*intent == Intent::Stop && writer.has_stops).then(|| one_value(id, steps)).flatten();
         match (intent, value) {
             (_, Some(_)) if is_pinned(true) => {}
-            (_, Some(_)) if room == 0 => ruling.new.left_out.push(id.clone()),
+            (_, Some(_)) if remaining == 0 => ruling.new.left_out.push(id.clone()),
             (_, Some(value)) => {
-                room -= 1;
+                remaining -= 1;
                 ruling.new.add_switch(maker, id, Some(&value), steps);
                 if let Some(earlier) = stop_of(pins, id) {
                     ruling.new.continue_stop(earlier);

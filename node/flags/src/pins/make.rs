@@ -51,7 +51,7 @@ pub struct NewPins {
 impl NewPins {
     /// Pins the switch of an object that is off after these steps, or its stop with this value.
     pub fn add_switch(&mut self, maker: &Maker, id: &Id, value: Option<&SafeValue>, steps: &[Step<'_>]) {
-        if !self.has_room(id) {
+        if !self.has_capacity(id) {
             return;
         }
         let was = steps.iter().map(|step| switched_on(&self.read(step.old, id), id).hash_at(&[]));
@@ -106,7 +106,7 @@ impl NewPins {
 
     /// Pins the values that these steps take from an object, if they take any.
     pub fn add_fields(&mut self, maker: &Maker, cause: Cause, id: &Id, steps: &[Step<'_>]) {
-        if !self.has_room(id) {
+        if !self.has_capacity(id) {
             return;
         }
         let mut was = Vec::new();
@@ -147,11 +147,11 @@ impl NewPins {
         }
     }
 
-    /// Counts the object as left out if there is no room.
-    fn has_room(&mut self, id: &Id) -> bool {
-        let has_room = self.is_within_bounds();
-        self.left_out.extend((!has_room).then(|| id.clone()));
-        has_room
+    /// Counts the object as left out if it does not fit.
+    fn has_capacity(&mut self, id: &Id) -> bool {
+        let has_capacity = self.is_within_bounds();
+        self.left_out.extend((!has_capacity).then(|| id.clone()));
+        has_capacity
     }
 
     fn is_within_bounds(&self) -> bool {

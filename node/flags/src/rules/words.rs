@@ -356,7 +356,7 @@ impl<'a> Words<'a> {
         phrases.take(shown).chain(counted).collect::<Vec<_>>().join(between)
     }
 
-    /// How many of so many items are named. One more takes no more room than its count.
+    /// How many of so many items are named. One more takes no more space than its count.
     fn shown(&self, count: usize) -> usize {
         let most = if self.is_short { 3 } else { 20 };
         if count > most + 1 { most } else { count }

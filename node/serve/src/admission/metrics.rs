@@ -12,7 +12,7 @@ use super::Admission;
 use crate::observability::metrics::Scrape;
 
 impl Admission {
-    /// Responses that found no room in the queue of the byte budget.
+    /// Responses that did not fit into the queue of the byte budget.
     pub fn refused_deliveries(&self) -> u64 {
         self.0.deliveries.usage().refused
     }

@@ -244,9 +244,9 @@ impl Ledger {
         candidates
     }
 
-    /// Takes out the values that have expired, or that their shelf has no room for.
+    /// Takes out the values that have expired, or that do not fit on their shelf.
     fn beyond_shelves<'a>(&self, candidates: &mut Vec<Candidate<'a>>) -> Vec<Candidate<'a>> {
-        let room_bytes = self.shelf_bytes();
+        let remaining_bytes = self.shelf_bytes();
         let mut filled = HashMap::<Shelf<'a>, u64>::new();
         Vec::from_iter(candidates.extract_if(.., |it| {
             let Some(shelf) = Shelf::of(it.owner, it.entry.kind, it.payer) else {
@@ -254,9 +254,9 @@ impl Ledger {
                 return it.is_cold() && it.entry.kind == Kind::IdSet;
             };
             let bytes = filled.entry(shelf).or_default();
-            *bytes += it.entry.bytes.min(room_bytes / MIN_SHELF_VALUES);
+            *bytes += it.entry.bytes.min(remaining_bytes / MIN_SHELF_VALUES);
             // A comparison is small, and takes two indexes to make.
-            *bytes > room_bytes || it.is_cold() && it.entry.kind != Kind::Comparison
+            *bytes > remaining_bytes || it.is_cold() && it.entry.kind != Kind::Comparison
         }))
     }
 

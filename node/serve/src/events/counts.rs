@@ -48,7 +48,7 @@ impl Counts {
     pub(super) fn restore(&mut self, saved: &ActivityCounts) {
         self.since_ms = self.since_ms.min(saved.since_ms);
         self.others += saved.others;
-        // Only the most frequent names return, so that a restart makes room for new ones.
+        // Only the most frequent names return, so that a restart frees capacity for new ones.
         let mut names: Vec<_> = saved.names.iter().collect();
         names.sort_by_key(|named| std::cmp::Reverse(named.count));
         for (rank, named) in names.into_iter().enumerate() {

@@ -19,7 +19,7 @@ use tokio_util::sync::{CancellationToken, DropGuard};
 use self::turns::Forwarder;
 use super::Received;
 use super::metrics::{Metrics, Recipient};
-pub use super::spool::NoRoom;
+pub use super::spool::NoSpace;
 use super::spool::{Chunk, Spool, Tenant};
 use crate::observability::telemetry::with_causes;
 use crate::outbound;
@@ -139,7 +139,7 @@ impl Outbox {
     }
 
     /// Blocks on the disk.
-    pub(crate) fn store(&self, received: &Received<'_>) -> Result<(), NoRoom> {
+    pub(crate) fn store(&self, received: &Received<'_>) -> Result<(), NoSpace> {
         let tenant = (self.tenant)(received);
         for chunk in (self.chunks)(received).into_iter().filter(|chunk| chunk.events > 0) {
             self.spool.lock().put(tenant, chunk)?;

@@ -52,15 +52,15 @@ pub struct Relays {
 }
 
 struct Queue {
-    /// `room` bounds it.
+    /// `capacity` bounds it.
     reports: mpsc::UnboundedSender<Queued>,
-    room: Arc<Semaphore>,
+    capacity: Arc<Semaphore>,
     sums: Arc<Mutex<Vec<Sum>>>,
 }
 
 struct Queued {
     report: Report,
-    room: OwnedSemaphorePermit,
+    permit: OwnedSemaphorePermit,
 }
 
 struct Report {
@@ -88,9 +88,9 @@ impl Relays {
         let mut senders = Vec::new();
         for relay in relays {
             let (reports, queued) = mpsc::unbounded_channel();
-            let room = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
+            let capacity = Arc::new(Semaphore::new(MAX_QUEUED_BYTES));
             let sums = Arc::<Mutex<_>>::default();
-            queues.insert(relay.environment.clone(), Queue { reports, room, sums: sums.clone() });
+            queues.insert(relay.environment.clone(), Queue { reports, capacity, sums: sums.clone() });
             senders.push(
                 Vendor { relay: relay.clone(), client: client.clone(), metrics: metrics.clone() }
                     .run(queued, sums),
@@ -116,9 +116,9 @@ impl Relays {
             .collect();
         let header_bytes: usize = headers.iter().map(|(name, value)| name.as_str().len() + value.len()).sum();
         let queued = u32::try_from(REPORT_BYTES + header_bytes + body.len()).ok().and_then(|bytes| {
-            let room = queue.room.clone().try_acquire_many_owned(bytes).ok()?;
+            let permit = queue.capacity.clone().try_acquire_many_owned(bytes).ok()?;
             let report = Report { path, headers, body: Bytes::copy_from_slice(body) };
-            queue.reports.send(Queued { report, room }).ok()
+            queue.reports.send(Queued { report, permit }).ok()
         });
         if queued.is_none() {
             self.metrics.relayed(Relayed::Dropped, 1);
@@ -145,9 +145,9 @@ impl Vendor {
     }
 
     async fn deliver_queued(&self, mut queued: mpsc::UnboundedReceiver<Queued>) {
-        let deliver = |Queued { report, room }| async move {
+        let deliver = |Queued { report, permit }| async move {
             self.metrics.relayed(self.deliver(report).await, 1);
-            drop(room);
+            drop(permit);
         };
         let reports = futures::stream::poll_fn(|context| queued.poll_recv(context));
         reports.for_each_concurrent(MAX_REQUESTS, deliver).await;

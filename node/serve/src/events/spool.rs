@@ -88,7 +88,7 @@ pub(super) struct Spool {
 
 #[derive(Debug, thiserror::Error)]
 #[error("the disk has no space for events: {0}")]
-pub struct NoRoom(io::Error);
+pub struct NoSpace(io::Error);
 
 impl Tenant {
     pub(super) fn of(owner: &str, sender: Sender) -> Self {
@@ -165,14 +165,14 @@ impl Spool {
         Some((number, Entry { tenant, events, unsettled: events, bytes, place: Place::File(path) }))
     }
 
-    /// Blocks on the disk. It counts the events that it drops for lack of room.
-    pub(super) fn put(&mut self, tenant: Tenant, chunk: Chunk) -> Result<(), NoRoom> {
+    /// Blocks on the disk. It counts the events that it drops for lack of space.
+    pub(super) fn put(&mut self, tenant: Tenant, chunk: Chunk) -> Result<(), NoSpace> {
         let number = self.next_number;
         let bytes = (chunk.content.len() as u64).next_multiple_of(BLOCK_BYTES);
         let place = match self.write(number, tenant, &chunk) {
             Ok(path) => Place::File(path),
             Err(_) if self.free_memory(tenant, bytes) => Place::Memory(chunk.content),
-            Err(error) => return Err(NoRoom(error)),
+            Err(error) => return Err(NoSpace(error)),
         };
         self.insert(number, Entry { tenant, events: chunk.events, unsettled: chunk.events, bytes, place });
         while self.bytes > self.capacity_bytes
@@ -197,7 +197,7 @@ impl Spool {
         true
     }
 
-    /// Removes files while the disk has less room than a member claims. Their chunks stay in memory if they fit there.
+    /// Removes files while the disk has less space than a member claims. Their chunks stay in memory if they fit there.
     pub(super) fn yield_to(&mut self, claim: DiskClaim) {
         self.claimed_bytes = claim.bytes;
         if claim.is_met {

@@ -144,8 +144,8 @@ async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
     let invalid = |error: BatchError| Status::invalid_argument(error.to_string());
     let intake = &caller.access.intake;
     let sender = caller.access.sender_of(&reader);
-    let mut room = intake.reserve(reader.claimant(), Some(caller.from), sender);
-    let bytes = room.read(body, PREFIX_BYTES + BATCH_BYTES + MAX_SDK_REQUEST_BYTES).await?;
+    let mut claim = intake.reserve(reader.claimant(), Some(caller.from), sender);
+    let bytes = claim.read(body, PREFIX_BYTES + BATCH_BYTES + MAX_SDK_REQUEST_BYTES).await?;
     let SendEventsRequest { body, coding, session_id, is_of_public_key, environment } = decode(bytes)?;
     if environment.is_some_and(|named| named != at.to_string()) {
         return Err(Status::permission_denied(format!("this key sends only the events of {at}")));
@@ -156,7 +156,7 @@ async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
         session_id,
         sender: if is_of_public_key { Sender::ClientSide } else { sender },
         is_counted: false,
-        room,
+        claim,
     };
     intake.take(at, upload).await?;
     Ok(respond(&SendEventsResponse {}))

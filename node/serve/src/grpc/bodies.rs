@@ -3,7 +3,7 @@
 //! A call holds its declared length from the prefix of its message to its response. A call that does not fit
 //! is refused instead of queued, because its unread bytes would stall the other streams of its connection.
 //!
-//! A query then waits for room for its response, and holds that until the client has taken the bytes. A stale node
+//! A query then waits for a reservation for its response, and holds it until the client has taken the bytes. A stale node
 //! stamps its responses, so that the client can ask another one.
 
 use std::sync::Arc;
@@ -49,16 +49,16 @@ const MAX_SMALL_BYTES: usize = 64 << 10;
 /// The queries whose responses can be as large as a document.
 const DOWNLOADS: [&str; 4] = ["GetRelease", "GetPayload", "GetObjects", "ListReferences"];
 
-/// The room for the response to any other query: about the longest page of a list.
+/// The reservation for the response to any other query: about the longest page of a list.
 const PAGE_BYTES: usize = 512 << 10;
 
 /// The default deadline of a call.
-const RESPONSE_ROOM_TIMEOUT: Duration = Duration::from_secs(10);
+const RESERVATION_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// Metadata by which a client announces `validate_only`, which comes after the document in the message.
 const DRY_RUN: &str = "meridian-dry-run";
 
-/// A part of the budget. Calls in one lane never take room from another.
+/// A part of the budget. Calls in one lane never take capacity from another.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 struct Lane {
     may_change: bool,
@@ -80,12 +80,12 @@ pub struct MessageBytes(pub usize);
 /// Returns the sender of a call if its role suffices for the named method.
 pub type Authorize = for<'a> fn(&Access, &str, &'a Extensions) -> Result<&'a Operator, Status>;
 
-type Room = Share<(Lane, Holder)>;
+type Reservation = Share<(Lane, Holder)>;
 
 /// A part of a response. The connection keeps it after the body has ended, until the client reads it.
 struct Unsent {
     bytes: Bytes,
-    _room: Arc<Room>,
+    _reservation: Arc<Reservation>,
 }
 
 impl AsRef<[u8]> for Unsent {
@@ -127,13 +127,13 @@ impl Bodies {
         self.access.count_denial(key.as_ref(), &head.headers, crate::auth::origin(&head.extensions));
     }
 
-    /// Returns the message with its room, and the room for the response of a query.
+    /// Returns the message with its reservation, and the reservation for the response of a query.
     async fn read(
         &self,
         authorize: Authorize,
         head: &mut Parts,
         mut body: Body,
-    ) -> Result<(Body, Option<Room>, Option<Room>), Status> {
+    ) -> Result<(Body, Option<Reservation>, Option<Reservation>), Status> {
         authenticate(&self.access, &head.headers, &mut head.extensions)
             .await
             .inspect_err(|_| self.count_denied_edge(head))?;
@@ -173,7 +173,7 @@ impl Bodies {
             _ if held_bytes <= MAX_SMALL_BYTES => Content::SmallRequests,
             _ => Content::LargeRequests,
         };
-        let mut room = self.reserve(operator, Lane { may_change, content }, held_bytes)?;
+        let mut reservation = self.reserve(operator, Lane { may_change, content }, held_bytes)?;
         let total = PREFIX_BYTES + length;
         bytes.reserve_exact(total.saturating_sub(bytes.len()));
         read_up_to(total + 1, &mut body, &mut bytes).await?;
@@ -181,18 +181,18 @@ impl Bodies {
             return Err(Status::invalid_argument("the call takes one message, and all of it"));
         }
         if is_packed {
-            (bytes, room) = uploads::unpack(bytes, room).await?;
+            (bytes, reservation) = uploads::unpack(bytes, reservation).await?;
         }
         let message = &bytes[PREFIX_BYTES..];
         uploads::check_fields(method, message)?;
-        let response_room = self.reserve_response(operator, may_change, method, message).await?;
+        let response_reservation = self.reserve_response(operator, may_change, method, message).await?;
         head.extensions.insert(MessageBytes(message.len()));
         // The intake charges a batch to its project from here on.
-        let room = (content != Content::Events).then_some(room);
-        Ok((Body::new(Full::from(bytes)), room, response_room))
+        let reservation = (content != Content::Events).then_some(reservation);
+        Ok((Body::new(Full::from(bytes)), reservation, response_reservation))
     }
 
-    fn reserve(&self, operator: &Operator, lane: Lane, bytes: usize) -> Result<Room, Status> {
+    fn reserve(&self, operator: &Operator, lane: Lane, bytes: usize) -> Result<Reservation, Status> {
         let limits = limits(operator, lane);
         self.held.take(bytes.max(MIN_CHARGE_BYTES), limits).map_err(|(_, full)| {
             let holder = match full {
@@ -213,7 +213,7 @@ impl Bodies {
         may_change: bool,
         method: &str,
         message: &[u8],
-    ) -> Result<Option<Room>, Status> {
+    ) -> Result<Option<Reservation>, Status> {
         let may_be_large = || {
             let view = self.access.replica.catalog().view();
             let environment =
@@ -228,8 +228,9 @@ impl Bodies {
             "ChangeObjects" | "Write" if !may_change => PAGE_BYTES,
             _ => return Ok(None),
         };
-        let room = self.held.wait(bytes, limits(operator, Lane { may_change, content: Content::Responses }));
-        tokio::time::timeout(RESPONSE_ROOM_TIMEOUT, room).await.map(Some).map_err(|_| {
+        let reservation =
+            self.held.wait(bytes, limits(operator, Lane { may_change, content: Content::Responses }));
+        tokio::time::timeout(RESERVATION_TIMEOUT, reservation).await.map(Some).map_err(|_| {
             status::busy(
                 "too many responses are under way: read the earlier ones, or send fewer concurrent calls",
             )
@@ -269,15 +270,15 @@ impl Middleware for Guard {
     ) -> Result<Response<Body>, Status> {
         let Self { bodies, authorize } = self;
         let (mut head, body) = request.into_parts();
-        let (body, _room, response_room) = bodies.read(authorize, &mut head, body).await?;
+        let (body, _reservation, response_reservation) = bodies.read(authorize, &mut head, body).await?;
         // Precedes the handler, because a later proof may not hold for the view that it reads.
         let (_, stamp) = bodies.access.stamper.look();
         let Ok(mut response) = service.oneshot(Request::from_parts(head, body)).await;
         if !stamp.is_current() {
             stamp.write(None, response.headers_mut());
         }
-        let Some(room) = response_room.map(Arc::new) else { return Ok(response) };
-        let hold = move |bytes| Bytes::from_owner(Unsent { bytes, _room: room.clone() });
+        let Some(reservation) = response_reservation.map(Arc::new) else { return Ok(response) };
+        let hold = move |bytes| Bytes::from_owner(Unsent { bytes, _reservation: reservation.clone() });
         Ok(response.map(|body| Body::new(body.map_frame(move |frame| frame.map_data(&hold)))))
     }
 }

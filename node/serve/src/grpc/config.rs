@@ -271,7 +271,7 @@ struct DocumentEncoder {
 #[derive(Debug)]
 enum EncodedDocument {
     Ready(SharedFields),
-    /// Decompressed only once the byte budget has room for it.
+    /// Decompressed only once the byte budget has capacity for it.
     Plain(Arc<Served>),
 }
 

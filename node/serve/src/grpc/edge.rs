@@ -122,10 +122,10 @@ impl RelayService for EdgeService {
         let coding = Coding::named(&coding).map_err(IntakeError::from)?;
         let intake = &self.access.intake;
         // The batch counts for its project, because an edge passes on those of all projects.
-        let mut room = intake.reserve(Claimant::Server(&at, edge.id()), auth::origin(&extensions), sender);
-        room.grow(body.len()).map_err(IntakeError::from)?;
+        let mut claim = intake.reserve(Claimant::Server(&at, edge.id()), auth::origin(&extensions), sender);
+        claim.grow(body.len()).map_err(IntakeError::from)?;
         let is_kept =
-            intake.take(at, Upload { body, coding, session_id, sender, is_counted: true, room }).await?;
+            intake.take(at, Upload { body, coding, session_id, sender, is_counted: true, claim }).await?;
         Ok(Response::new(PassEventsResponse { is_kept }))
     }
 }

@@ -189,12 +189,13 @@ pub fn refusal(refusal: &Refusal) -> Status {
         Refusal::LimitReached { what, .. } => Shared::ALL.into_iter().find(|it| it.noun() == what),
         _ => None,
     };
-    let text = full.map_or_else(|| refusal.to_string(), |full| format!("{refusal}: {}", way_to_room(full)));
+    let text =
+        full.map_or_else(|| refusal.to_string(), |full| format!("{refusal}: {}", capacity_advice(full)));
     refused(code, text, details)
 }
 
 /// Not part of the refusal, because the audit chain hashes that text for ever.
-fn way_to_room(full: Shared) -> &'static str {
+fn capacity_advice(full: Shared) -> &'static str {
     match full {
         Shared::Projects => "free capacity with `meridian project delete` and then `meridian project purge`",
         Shared::Environments => "free capacity with `meridian env delete` and then `meridian env purge`",
@@ -263,13 +264,13 @@ fn with_details(code: Code, text: String, type_url: &str, message: &impl prost::
 
 /// The findings that fit, followed by a count of the rest.
 fn fitting(findings: &[Finding]) -> Vec<admin::Finding> {
-    let mut room_bytes = MAX_FINDINGS_BYTES;
+    let mut remaining_bytes = MAX_FINDINGS_BYTES;
     let mut shown: Vec<admin::Finding> = findings
         .iter()
         .map(wire::finding)
         .take_while(|finding| {
-            let left = room_bytes.checked_sub(finding.encoded_len());
-            room_bytes = left.unwrap_or(0);
+            let left = remaining_bytes.checked_sub(finding.encoded_len());
+            remaining_bytes = left.unwrap_or(0);
             left.is_some()
         })
         .collect();

@@ -15,9 +15,9 @@ use meridian_ratelimit::{Limit, grpc};
 use tonic::Status;
 use tonic::body::Body;
 
+use crate::capacity::{CapacityPool, Claim, Client};
 use crate::reads::access::AccessError;
 use crate::reads::streams::{StreamBound, Streams};
-use crate::room::{Claim, Client, Room};
 
 /// Per node. Each takes a few kilobytes.
 const MAX_STREAMS: usize = 8_192;
@@ -30,7 +30,7 @@ const CHECK: &str = "/grpc.health.v1.Health/Check";
 pub(super) const WATCH: &str = "/grpc.health.v1.Health/Watch";
 
 pub(super) struct UnauthenticatedStreams {
-    open: Room,
+    open: CapacityPool,
     streams: Arc<Streams>,
 }
 
@@ -44,7 +44,7 @@ pub(super) fn refused_watch() -> Status {
 
 impl UnauthenticatedStreams {
     pub(super) fn new(streams: Arc<Streams>) -> Self {
-        Self { open: Room::new(MAX_STREAMS), streams }
+        Self { open: CapacityPool::new(MAX_STREAMS), streams }
     }
 
     /// `None` if the method at `path` needs no permit.

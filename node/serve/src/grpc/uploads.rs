@@ -55,9 +55,12 @@ pub(super) fn too_long(problem: &str) -> Status {
     ))
 }
 
-/// Decompresses a message off the async threads. Both forms begin with their prefix. The work holds `room`, because it
+/// Decompresses a message off the async threads. Both forms begin with their prefix. The work holds `reservation`, because it
 /// outlasts a cancelled call.
-pub(super) async fn unpack<R: Send + 'static>(packed: Vec<u8>, room: R) -> Result<(Vec<u8>, R), Status> {
+pub(super) async fn unpack<R: Send + 'static>(
+    packed: Vec<u8>,
+    reservation: R,
+) -> Result<(Vec<u8>, R), Status> {
     let work = move || {
         let damaged = |error| Status::invalid_argument(format!("the message does not decompress: {error}"));
         let mut decoder = zstd::Decoder::with_buffer(&packed[PREFIX_BYTES..]).map_err(damaged)?;
@@ -70,7 +73,7 @@ pub(super) async fn unpack<R: Send + 'static>(packed: Vec<u8>, room: R) -> Resul
             return Err(too_long(&format!("expands to more than {MAX_DOCUMENT_UPLOAD_BYTES} bytes")));
         }
         plain[1..PREFIX_BYTES].copy_from_slice(&(length as u32).to_be_bytes());
-        Ok((plain, room))
+        Ok((plain, reservation))
     };
     offload(work).await.map_err(|_| status::stopping())?
 }

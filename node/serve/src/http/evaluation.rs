@@ -20,10 +20,10 @@ use super::negotiation::Accepted;
 use super::{Call, Refusal, authenticate};
 use crate::admission::Entry;
 use crate::auth::{self, Reason};
+use crate::capacity::Client;
 use crate::reads::access::{Access, Reader};
 use crate::reads::evaluations::EvaluationError;
 use crate::render::coding::Coding;
-use crate::room::Client;
 
 /// As much as the headers of a request may have, so a context in a URL has the same bound.
 pub(crate) const MAX_CONTEXT_BYTES: usize = 16 << 10;

@@ -22,12 +22,12 @@ use super::refusal::Refusal;
 use super::{KEY_PARAMETER, evaluation, parameter, repeatable};
 use crate::admission::Entry;
 use crate::auth;
+use crate::capacity::ReadError;
 use crate::events::batch::{BatchError, MAX_BATCH_EVENTS};
 use crate::events::{Metrics, Sender};
 use crate::intake::{IntakeError, Upload};
 use crate::reads::access::{Access, Reader};
 use crate::render::coding::Coding;
-use crate::room::ReadError;
 
 const API_KEY: &str = "statsig-api-key";
 
@@ -109,15 +109,15 @@ impl Receiver {
         let coding = if is_gzip { Coding::Gzip } else { Coding::of(&head.headers)? };
         let max_bytes = sender.max_body_bytes();
         let intake = &self.access.intake;
-        let mut room = intake.reserve(reader.claimant(), auth::origin(&head.extensions), sender);
-        let body = room.read(body, max_bytes).await.map_err(|error| match error {
+        let mut claim = intake.reserve(reader.claimant(), auth::origin(&head.extensions), sender);
+        let body = claim.read(body, max_bytes).await.map_err(|error| match error {
             ReadError::TooLarge => BatchError::TooLarge { max_bytes }.into(),
             ReadError::BrokeOff => Refusal::new(StatusCode::BAD_REQUEST, error, SEND_IT_WHOLE),
             ReadError::Crowded(crowded) => IntakeError::from(crowded).into(),
         })?;
         let session_id = head.headers.get(SESSION_ID).and_then(|id| id.to_str().ok()).map(str::to_owned);
         intake
-            .take(reader.environment, Upload { body, coding, session_id, sender, is_counted: false, room })
+            .take(reader.environment, Upload { body, coding, session_id, sender, is_counted: false, claim })
             .await?;
         Ok(())
     }

@@ -85,7 +85,7 @@ impl<S: Handler> ConnectionContext<S> {
         };
         let served = served.await;
         match (ticket.shortage(), served) {
-            (Some(shortage), _) => self.options.counts.lacked_room(shortage, origin.address.ip()),
+            (Some(shortage), _) => self.options.counts.count_shortage(shortage, origin.address.ip()),
             (None, Err(reason)) => self.options.counts.rejected_from(reason, origin.address.ip()),
             (None, Ok(())) => {}
         }

@@ -12,9 +12,9 @@ use tokio::sync::Notify;
 use tokio_util::sync::CancellationToken;
 
 use super::door::{Door, Id, Shortage, Signals, Source, Standing, slots_of};
+use crate::capacity::CapacityPool;
 use crate::claimant::Claimant;
 use crate::config::IpFilter;
-use crate::room::Room;
 
 /// File descriptors kept for the Raft log, peers and the admin listener, because a log write must never fail
 /// when many clients connect.
@@ -27,7 +27,7 @@ tokio::task_local! {
     pub(super) static TICKET: Arc<Ticket>;
 }
 
-/// The room for connections, shared by listeners. Cheap to clone.
+/// The capacity for connections, shared by listeners. Cheap to clone.
 #[derive(Clone, Debug)]
 pub struct ConnectionLimits {
     shared: Arc<Shared>,
@@ -40,7 +40,7 @@ struct Shared {
     per_peer: usize,
     left: Notify,
     /// The requests that wait for their body. One HTTP/2 connection may have thousands, without a credential.
-    slow_bodies: Room,
+    slow_bodies: CapacityPool,
 }
 
 /// Counts a connection against the limits until dropped.
@@ -93,7 +93,7 @@ impl ConnectionLimits {
             count: all,
             per_peer: per_peer.max(1),
             left: Notify::new(),
-            slow_bodies: Room::new(all),
+            slow_bodies: CapacityPool::new(all),
         };
         Self { shared: Arc::new(shared) }
     }
@@ -119,7 +119,7 @@ impl ConnectionLimits {
         self.taken() as f64 / slots_of(self.shared.count) as f64
     }
 
-    pub(super) fn slow_bodies(&self) -> Room {
+    pub(super) fn slow_bodies(&self) -> CapacityPool {
         self.shared.slow_bodies.clone()
     }
 

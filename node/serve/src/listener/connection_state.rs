@@ -16,8 +16,8 @@ use super::forwarded::Forwarding;
 use super::metrics::{Counts, Reason};
 use super::socket::SocketGuard;
 use super::{Options, Origin};
+use crate::capacity::CapacityPool;
 use crate::lifecycle::{Arrival, Phase, ServingState};
-use crate::room::Room;
 use crate::tls::ServerTls;
 
 /// A connection is closed after this idle time, or after [`MAX_IDLE_CHECKS`] checks, because a client may
@@ -34,7 +34,7 @@ pub(super) struct ConnectionState {
     pub(super) floor: MinThroughput,
     pub(super) header_timeout: Duration,
     pub(super) counts: Counts,
-    pub(super) slow_bodies: Room,
+    pub(super) slow_bodies: CapacityPool,
     door: Arc<Signals>,
     service: ServingState,
     arrival: Arrival,

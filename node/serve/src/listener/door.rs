@@ -1,7 +1,7 @@
 //! Decides which connections stay when a node or an address has too many. It has no clock and no socket.
 //!
 //! Each connection begins in the pending pool, and gets a slot when a request shows a valid credential. That pool has all the
-//! room that the slots leave, and the slots always leave some. So the node hears every newcomer:
+//! capacity that the slots leave, and the slots always leave some. So the node hears every newcomer:
 //!
 //! | what is full | what happens |
 //! |---|---|

@@ -154,7 +154,7 @@ impl Counts {
         self.rejected(reason);
     }
 
-    pub(super) fn lacked_room(&self, shortage: Shortage, address: IpAddr) {
+    pub(super) fn count_shortage(&self, shortage: Shortage, address: IpAddr) {
         match shortage {
             Shortage::Address => self.rejected_from(Reason::Peer, address),
             Shortage::Node => {

@@ -24,7 +24,7 @@ use super::connection_state::ConnectionState;
 use super::duplex::Duplex;
 use super::metrics::Reason;
 use super::{Handler, RequestBody};
-use crate::room::{Client, Crowded, Room};
+use crate::capacity::{CapacityPool, Client, Crowded};
 
 /// HTTP/1 writes each slice by a system call of its own. The socket's guard sees a slow client within a slice.
 const HTTP1_SLICE_BYTES: usize = 256 << 10;
@@ -148,8 +148,8 @@ struct Deadline {
 }
 
 /// Ends when the place is refused or lost.
-async fn hold_place(room: Room, from: SocketAddr) -> Result<(), Crowded> {
-    room.enter(Client::connection(from))?.unless_displaced(future::pending()).await
+async fn hold_place(pool: CapacityPool, from: SocketAddr) -> Result<(), Crowded> {
+    pool.enter(Client::connection(from))?.unless_displaced(future::pending()).await
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]

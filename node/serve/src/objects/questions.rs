@@ -78,13 +78,13 @@ impl Question for GetObjectsRequest {
 
     fn answer(&self, index: &Index, mentions: &mut Vec<Id>) -> Result<Self::Answer, QuestionError> {
         page(self.ids.len())?;
-        let mut room_bytes = MAX_ANSWER_BYTES;
+        let mut remaining_bytes = MAX_ANSWER_BYTES;
         let objects = self.ids.iter().map(|name| {
             let id = resolve(name, mentions, |id| index.get(id).is_some())?;
             let object = index.get(&id).expect("the id was resolved in this index");
             let text = index.text(object).into();
             // Only the resolved id has the label that tells namesakes apart.
-            fit(admin::Object { id: id.to_string(), text, ..summary(index, object) }, &mut room_bytes)
+            fit(admin::Object { id: id.to_string(), text, ..summary(index, object) }, &mut remaining_bytes)
         });
         Ok(GetObjectsResponse { release: None, objects: objects.collect::<Result<_, _>>()? })
     }
@@ -114,8 +114,8 @@ impl Question for ListReferencesRequest {
             let from_it = index.references_from(&id).iter().filter(|found| takes(found));
             (index.references_to(&id).filter(|found| takes(found)).collect(), from_it.collect())
         };
-        let mut room_bytes = MAX_ANSWER_BYTES;
-        let (to_it, from_it) = (listed(to_it, &mut room_bytes)?, listed(from_it, &mut room_bytes)?);
+        let mut remaining_bytes = MAX_ANSWER_BYTES;
+        let (to_it, from_it) = (listed(to_it, &mut remaining_bytes)?, listed(from_it, &mut remaining_bytes)?);
         Ok(ListReferencesResponse { release: None, to_it, from_it, id: id.to_string() })
     }
 }
@@ -146,18 +146,18 @@ pub(super) fn summary(index: &Index, object: &Object) -> admin::Object {
 /// Sorted, because the order in the document can change without affecting an id.
 fn listed(
     mut references: Vec<&Reference>,
-    room_bytes: &mut usize,
+    remaining_bytes: &mut usize,
 ) -> Result<Vec<admin::Reference>, QuestionError> {
     references.sort_by_key(|&found| (&found.from, &found.to, found.path.len(), &found.path));
     let listed = references.into_iter().map(|Reference { from, connection, to, path }| {
         let [from, connection, to, path] = [&**from, connection.as_str(), to, path].map(str::to_owned);
-        fit(admin::Reference { from, connection, to, path }, room_bytes)
+        fit(admin::Reference { from, connection, to, path }, remaining_bytes)
     });
     listed.collect()
 }
 
-pub fn fit<M: Message>(item: M, room_bytes: &mut usize) -> Result<M, QuestionError> {
-    *room_bytes = room_bytes.checked_sub(item.encoded_len()).ok_or(QuestionError::TooLarge)?;
+pub fn fit<M: Message>(item: M, remaining_bytes: &mut usize) -> Result<M, QuestionError> {
+    *remaining_bytes = remaining_bytes.checked_sub(item.encoded_len()).ok_or(QuestionError::TooLarge)?;
     Ok(item)
 }
 

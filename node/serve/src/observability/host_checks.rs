@@ -11,7 +11,7 @@ use crate::observability::diagnosis::{Subject, problems_or};
 use crate::tls::validity::{CERTIFICATE_SOON, about, urgent_time, warning_time};
 
 /// Free space that a node needs beyond the size of its data. It writes the next snapshot beside the old ones,
-/// and the log grows by 128 MB meanwhile. A node stops when its log finds no room.
+/// and the log grows by 128 MB meanwhile. A node stops when its log finds no space.
 const MIN_FREE_BYTES: u64 = 512 << 20;
 
 /// The margin below which a node gets a warning. The log grows by up to 1 GB while a snapshot is sent.
@@ -106,7 +106,7 @@ fn certificates(nodes: &[NodeFacts<'_>], now_ms: u64) -> Vec<Diagnosis> {
 
 fn disk(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
     let known: Vec<&NodeFacts<'_>> = nodes.iter().filter(|node| node.vitals.disk_total_bytes > 0).collect();
-    let room = |NodeFacts { who, vitals, .. }: &NodeFacts<'_>| {
+    let disk_space = |NodeFacts { who, vitals, .. }: &NodeFacts<'_>| {
         let Vitals { disk_free_bytes, disk_total_bytes, data_bytes, .. } = vitals;
         let (free, total, data) = (size(*disk_free_bytes), size(*disk_total_bytes), size(*data_bytes));
         format!("{who}: {free} of {total} are free on the disk with data_dir, which takes {data}")
@@ -123,11 +123,11 @@ fn disk(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
             "delete files or enlarge the disk, until {wanted_mb} MB are free: a node that cannot write only \
              serves reads. The runbook names the files in data_dir that you may remove"
         );
-        Some(Subject::Disk.diagnosis(severity, room(node), advice))
+        Some(Subject::Disk.diagnosis(severity, disk_space(node), advice))
     });
     problems_or(findings.collect(), || {
         let least = known.iter().min_by_key(|node| node.vitals.disk_free_bytes)?;
-        Some(Subject::Disk.ok(room(least)))
+        Some(Subject::Disk.ok(disk_space(least)))
     })
 }
 

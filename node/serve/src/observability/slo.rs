@@ -78,7 +78,7 @@ pub struct Recorder {
     pub levels: ServiceLevels,
     /// Of the gRPC listener, the HTTP listener, and the refusals of light clients.
     pub tallies: [Tally; 3],
-    /// Reads that found no room in the byte budget, since the process started.
+    /// Reads that did not fit into the byte budget, since the process started.
     pub overload_refusals: Box<dyn Fn() -> u64 + Send + Sync>,
     pub handle: Handle,
     pub service: ServingState,
@@ -90,7 +90,7 @@ pub struct Recorder {
 #[derive(Default)]
 struct PreviousSample {
     served: bool,
-    without_room: u64,
+    overloaded: u64,
     age: Duration,
     /// The newest tick, and when it was first seen.
     tick: (u64, Duration),
@@ -119,8 +119,8 @@ impl Recorder {
         if before.tick.0 != status.state_index {
             before.tick = (status.state_index, age);
         }
-        let without_room = (self.overload_refusals)();
-        let refused = without_room.saturating_sub(std::mem::replace(&mut before.without_room, without_room));
+        let overloaded = (self.overload_refusals)();
+        let refused = overloaded.saturating_sub(std::mem::replace(&mut before.overloaded, overloaded));
         // Taken even while the node is out of service, so that they are not counted later.
         let taken = self.tallies.each_ref().map(Tally::take);
         let arrivals = self.handle.catalog().take_arrivals();

@@ -16,9 +16,9 @@ use prometheus_client::registry::Registry;
 
 use super::countries::Countries;
 use super::id_sets::IdSets;
+use crate::capacity::{CapacityPool, Claim, Client};
 use crate::derived::{Charge, Derived, Kind, Owner, Table};
 use crate::listener;
-use crate::room::{Claim, Client, Room};
 use crate::workers::Workers;
 
 /// OFREP's Python provider gives up after 5 s.
@@ -44,7 +44,7 @@ pub struct Evaluations {
     engines: Arc<Table<(Digest, TypeId), Entry>>,
     builders: Workers,
     evaluators: Workers,
-    answers: Room,
+    answers: CapacityPool,
     pub id_sets: IdSets,
     /// Set before the listeners start.
     pub countries: OnceLock<Countries>,
@@ -91,7 +91,7 @@ impl Evaluations {
             engines: Arc::new(Table::new(derived, charge)),
             builders: Workers::new(BUILDERS, MAX_WAITING),
             evaluators: Workers::new(cores / 2, MAX_WAITING),
-            answers: Room::new(ANSWERS_BYTES),
+            answers: CapacityPool::new(ANSWERS_BYTES),
             id_sets: IdSets::within(derived),
             countries: OnceLock::new(),
             metrics,

@@ -115,8 +115,8 @@ impl Streams {
     pub(crate) fn count(self: &Arc<Self>, claimant: Claimant<'_>) -> Option<StreamPermit> {
         let (path, end) = (claimant.path(Peer::Unknown), CancellationToken::new());
         let mut slots = self.slots.lock();
-        let has_room = self.full_tenant(&slots, &path).is_none();
-        has_room.then(|| self.permit(slots.insert(&path, claimant.is_public(), end.clone()), end))
+        let has_capacity = self.full_tenant(&slots, &path).is_none();
+        has_capacity.then(|| self.permit(slots.insert(&path, claimant.is_public(), end.clone()), end))
     }
 
     /// The path of the credential or of the node, if that is at its limit.

@@ -50,7 +50,7 @@ impl Checksum {
 }
 
 pub(super) fn pack(plain: &[u8], level: flate2::Compression) -> io::Result<Vec<u8>> {
-    // Has room for the worst case of nine bits a byte, because a flush is complete only if room is left.
+    // Has space for the worst case of nine bits a byte, because a flush is complete only if space is left.
     let mut file = Vec::with_capacity(plain.len() + plain.len() / 8 + 1_024);
     file.extend(HEADER);
     let mut deflate = Compress::new(level, false);

@@ -19,7 +19,7 @@ use crate::derived::{Charge, Derived, Kind, Owner, Table};
 /// A document up to this compressed size is sent whole, because a patch would save one packet at most.
 const MIN_DOCUMENT_BYTES: usize = 2 << 10;
 
-/// Each holds both documents, and room for a third.
+/// Each holds both documents, and space for a third.
 const MAX_WORKERS: usize = 2;
 
 /// After this wait for a worker, the client gets the whole document.

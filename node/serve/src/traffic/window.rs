@@ -65,7 +65,7 @@ impl Window {
         if let Some(known) = self.keys.get_mut(&credential) {
             return known.add(peer, counts);
         }
-        // Keys that are only admitted leave half of the room to those that are refused.
+        // Keys that are only admitted leave half of the capacity to those that are refused.
         let capacity = if counts.refusals() == 0 { MAX_KEYS / 2 } else { MAX_KEYS };
         if credential.as_ref().is_none_or(|it| self.slots.take(&it.environment.project, capacity)) {
             self.keys.entry(credential).or_default().add(peer, counts);

@@ -22,7 +22,7 @@ use super::history::WINDOW_MS;
 use super::ledger::Ledger;
 use super::poller::Poll;
 use super::record::{ClientRecord, Delivery, Origin, Report, Reporting, SUDDEN_MS, Stream, UNKNOWN_VERSION};
-use super::registry::{ClientRegistry, REFUSED_MS, Refused, Room};
+use super::registry::{ClientRegistry, Quota, REFUSED_MS, Refused};
 use super::roll_call::roll_call;
 use super::{local, progress};
 use crate::millis;
@@ -39,7 +39,7 @@ pub use tracked::TrackedStream;
 /// Keys that share a slot with a refused one only take a lock in vain.
 const REFUSAL_SLOTS: usize = 1_024;
 
-/// Further pollers are not counted. Silent ones make room.
+/// Further pollers are not counted. Silent ones are evicted.
 pub(crate) const MAX_POLLERS: usize = 100_000;
 
 /// Above this many keys, those without clients lose their history.
@@ -90,7 +90,7 @@ struct Index {
     /// another environment has a ledger in each, and this is the one of its last request.
     keys: foldhash::HashMap<u64, Arc<Key>>,
     environments: BTreeMap<EnvironmentRef, Environment>,
-    rooms: BTreeMap<Name, Arc<Room>>,
+    quotas: BTreeMap<Name, Arc<Quota>>,
 }
 
 impl Index {
@@ -335,9 +335,9 @@ impl Clients {
         let index = &mut *self.index.write();
         let environment = index.environments.entry(counted.at.clone()).or_default();
         let key = environment.keys.entry(counted.id).or_insert_with(|| {
-            let room = index.rooms.entry(counted.at.project.clone());
-            let room = room.or_insert_with(|| Arc::new(Room::within(self.entries.clone())));
-            let ledger = Ledger::new(counted.is_canary, ClientRegistry::new(room.clone()), self.uptime_ms());
+            let quota = index.quotas.entry(counted.at.project.clone());
+            let quota = quota.or_insert_with(|| Arc::new(Quota::within(self.entries.clone())));
+            let ledger = Ledger::new(counted.is_canary, ClientRegistry::new(quota.clone()), self.uptime_ms());
             Arc::new(Key {
                 ledger: Mutex::new(ledger),
                 at: counted.at.clone(),
@@ -389,7 +389,7 @@ impl Clients {
             }
             if environment.keys.is_empty() {
                 index.environments.remove(&at);
-                index.rooms.retain(|_, room| Arc::strong_count(room) > 1);
+                index.quotas.retain(|_, quota| Arc::strong_count(quota) > 1);
             }
         }
     }

@@ -16,10 +16,10 @@ use super::registry::MISSING_MS;
 /// They take about 40 KB of an answer. A project may have as many as it leaves free, and so may all unknown keys together.
 const MAX_ENTRIES: usize = 1_024;
 
-/// The further clients of a key share one entry, so that a large fleet leaves room for other keys.
+/// The further clients of a key share one entry, so that a large fleet leaves capacity for other keys.
 const MAX_PER_KEY: usize = 64;
 
-/// A host that invents keys leaves room for other hosts.
+/// A host that invents keys leaves capacity for other hosts.
 const MAX_UNKNOWN_PER_ADDRESS: usize = 128;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -27,7 +27,7 @@ pub struct DeniedClient {
     pub key: u64,
     /// 0: it has none.
     pub name: u64,
-    /// `None` stands for the clients of the key that have found no room.
+    /// `None` stands for the clients of the key that did not fit.
     pub address: Option<IpAddr>,
     pub asker: Asker,
 }
@@ -76,12 +76,12 @@ impl Denied {
         }
         let of_project = || self.0.iter().filter(|(_, entry)| entry.project == project);
         let of_address = of_project().filter(|(it, _)| it.address == client.address);
-        let has_room = of_project().count() + self.0.len() < MAX_ENTRIES
+        let has_capacity = of_project().count() + self.0.len() < MAX_ENTRIES
             && (project.is_some() || of_address.count() < MAX_UNKNOWN_PER_ADDRESS);
-        if has_room {
+        if has_capacity {
             self.0.insert(client, Entry { until, project });
         }
-        has_room
+        has_capacity
     }
 
     pub(super) fn contains(&self, client: &DeniedClient) -> bool {
@@ -149,7 +149,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn invented_keys_and_large_fleets_leave_room_for_other_denied_clients() {
+    fn invented_keys_and_large_fleets_leave_capacity_for_other_denied_clients() {
         let client = |key, name, host| DeniedClient {
             key,
             name,

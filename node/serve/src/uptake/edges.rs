@@ -34,7 +34,7 @@ const AWAY_MS: u64 = 60_000;
 /// The edges that are away or have stopped, which every response carries. The oldest are forgotten first.
 const MAX_AWAY: usize = 256;
 
-/// Keeps a response far below the limit of peer messages. At the bound, edges that are away make room,
+/// Keeps a response far below the limit of peer messages. At the bound, edges that are away are evicted,
 /// or else a report is ignored.
 const MAX_BYTES: usize = 4 << 20;
 
@@ -199,7 +199,7 @@ impl Edges {
         }
         self.changes += u64::from(edge.has_stopped || !self.reports.contains_key(&edge.id));
         self.remove(edge.id);
-        make_room(&mut edge, self.bytes, MAX_BYTES);
+        trim_if_crowded(&mut edge, self.bytes, MAX_BYTES);
         let bytes = ENTRY_BYTES + edge.encoded_len();
         if self.bytes + bytes > MAX_BYTES {
             self.retain(|report| report.age_ms() < AWAY_MS);
@@ -220,9 +220,9 @@ impl Edges {
     }
 }
 
-/// Drops an edge's traffic and the lists of its registries if half of the room is used, because rollouts need the
+/// Drops an edge's traffic and the lists of its registries if half of the space is used, because rollouts need the
 /// counts of all edges.
-pub(super) fn make_room(edge: &mut NodeUptake, used_bytes: usize, max_bytes: usize) {
+pub(super) fn trim_if_crowded(edge: &mut NodeUptake, used_bytes: usize, max_bytes: usize) {
     if used_bytes > max_bytes / 2 {
         edge.traffic = None;
         edge.denials.dedup_by_key(|denial| denial.key);

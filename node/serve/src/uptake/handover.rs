@@ -13,7 +13,7 @@ use super::clients::Clients;
 use super::covers;
 use super::saved::SavedRegistries;
 
-/// About 18,000 clients. It leaves room for the denials within the upstream's limit of 1 MB for a request.
+/// About 18,000 clients. It leaves space for the denials within the upstream's limit of 1 MB for a request.
 const MAX_BYTES: usize = 640 << 10;
 
 impl Clients {
@@ -32,7 +32,7 @@ impl Clients {
             Some(&key.environment)
         };
         // A revoked or a lost key looks like an invented one.
-        let takes_unknown_keys = self.has_room_for_keys();
+        let takes_unknown_keys = self.has_capacity_for_keys();
         saved.keys.retain(|key| {
             let Ok(at) = EnvironmentRef::parse(&key.project, &key.environment) else { return false };
             let is_its_key =

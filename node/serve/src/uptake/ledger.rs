@@ -138,12 +138,12 @@ impl Ledger {
         }
     }
 
-    /// Returns whether it has added a poller, which needs `has_room`. An unchanged poll does not call `delivery`.
+    /// Returns whether it has added a poller, which needs `has_capacity`. An unchanged poll does not call `delivery`.
     pub(super) fn poll(
         &mut self,
         poll: Poll,
         delivery: impl FnOnce() -> Delivery,
-        has_room: bool,
+        has_capacity: bool,
         now: u64,
     ) -> bool {
         if let Some(poller) = self.pollers.get_mut(&poll.session) {
@@ -168,7 +168,7 @@ impl Ledger {
             self.has_single_fetches_until = now + WINDOW_MS;
             return false;
         }
-        if !has_room || self.pollers.len() >= MAX_POLLERS_PER_KEY {
+        if !has_capacity || self.pollers.len() >= MAX_POLLERS_PER_KEY {
             self.crowded_until = now + CROWDED_MS;
             return false;
         }

@@ -26,10 +26,10 @@ const KEPT_MS: u64 = MISSING_MS + 120_000;
 /// The entries of a node. They take about 10 MB.
 pub(super) const MAX_ENTRIES: usize = 65_536;
 
-/// Pollers, refused clients and those that have left get no room above this, so that they cannot crowd out lost streams.
+/// Pollers, refused clients and those that have left get no entry above this, so that they cannot crowd out lost streams.
 const MAX_LESSER_ENTRIES: usize = MAX_ENTRIES / 2;
 
-/// One key that is used from many addresses leaves room for the other keys of its project.
+/// One key that is used from many addresses leaves capacity for the other keys of its project.
 pub(super) const MAX_REFUSED_PER_KEY: usize = 1_000;
 
 #[derive(Default)]
@@ -37,7 +37,7 @@ pub(super) struct ClientRegistry {
     ended: BTreeMap<EndedId, (Ended, Place)>,
     /// A refused client is an address, as it is for the limits.
     refused: BTreeMap<IpAddr, (Refusal, Place)>,
-    room: Arc<Room>,
+    quota: Arc<Quota>,
     pub(super) overflowed_until: u64,
     pub(super) crowded_until: u64,
 }
@@ -109,15 +109,15 @@ pub(super) enum SinceRefusal {
 
 /// The entries of one project. It may have as many as it leaves free.
 #[derive(Default)]
-pub(super) struct Room {
+pub(super) struct Quota {
     of_project: AtomicUsize,
     of_node: Arc<AtomicUsize>,
 }
 
-/// Takes room until dropped.
-struct Place(Arc<Room>);
+/// Counts against the quota until dropped.
+struct Place(Arc<Quota>);
 
-impl Room {
+impl Quota {
     pub(super) fn within(of_node: Arc<AtomicUsize>) -> Self {
         Self { of_project: AtomicUsize::new(0), of_node }
     }
@@ -137,8 +137,8 @@ impl Drop for Place {
 }
 
 impl ClientRegistry {
-    pub(super) fn new(room: Arc<Room>) -> Self {
-        Self { room, ..Self::default() }
+    pub(super) fn new(quota: Arc<Quota>) -> Self {
+        Self { quota, ..Self::default() }
     }
 
     pub(super) fn opened(&mut self, visit: Visit) {
@@ -162,7 +162,7 @@ impl ClientRegistry {
                 *known = ended;
             }
         } else if ended.is_needed(now) {
-            match self.room.take(if ending.is_loss() { MAX_ENTRIES } else { MAX_LESSER_ENTRIES }) {
+            match self.quota.take(if ending.is_loss() { MAX_ENTRIES } else { MAX_LESSER_ENTRIES }) {
                 Some(place) => drop(self.ended.insert(id, (ended, place))),
                 None if ending.is_loss() => self.overflowed_until = now + MISSING_MS,
                 None if ending == Ending::Polled => self.crowded_until = now + REFUSED_MS,
@@ -187,7 +187,7 @@ impl ClientRegistry {
                 *known = refusal;
             }
         } else if self.refused.len() < MAX_REFUSED_PER_KEY
-            && let Some(place) = self.room.take(MAX_LESSER_ENTRIES)
+            && let Some(place) = self.quota.take(MAX_LESSER_ENTRIES)
         {
             self.refused.insert(address, (refusal, place));
         } else {

@@ -49,8 +49,8 @@ impl Uptake {
     ) -> bool {
         let is_counted = self.apply_report(&report);
         // A counted report goes on too, because a proxy may keep a stream here that the client has replaced.
-        let room = if is_counted { MAX_REPORTS / 4 } else { MAX_REPORTS };
-        let ticket = self.outbox.0.lock().add(project, report, room);
+        let capacity = if is_counted { MAX_REPORTS / 4 } else { MAX_REPORTS };
+        let ticket = self.outbox.0.lock().add(project, report, capacity);
         let Some(Ticket { index, mut counted }) = ticket else { return is_counted };
         if index == 0 {
             tokio::spawn(self.outbox.clone().send(replica.clone()));
@@ -87,10 +87,10 @@ impl Outbox {
 }
 
 impl Batch {
-    /// A project gets half of the room that the others leave.
-    fn add(&mut self, project: &Name, mut report: ClientReport, room: usize) -> Option<Ticket> {
+    /// A project gets half of the capacity that the others leave.
+    fn add(&mut self, project: &Name, mut report: ClientReport, capacity: usize) -> Option<Ticket> {
         let index = self.reports.len();
-        if index + self.by_project.get(project).unwrap_or(&0) >= room {
+        if index + self.by_project.get(project).unwrap_or(&0) >= capacity {
             return None;
         }
         if let Some(reason) = &mut report.rejected {
@@ -108,7 +108,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn flood_of_reports_leaves_room_for_other_projects() {
+    fn flood_of_reports_leaves_capacity_for_other_projects() {
         let mut batch = Batch::default();
         let report = ClientReport { rejected: Some("€".repeat(100)), ..ClientReport::default() };
         let taken = ["shop", "bank", "mail"].map(|project| {

@@ -250,7 +250,7 @@ fn address_that_is_refused_after_it_got_the_version_stays_in_doubt() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn registry_leaves_room_for_other_projects_and_tells_of_its_overflow() {
+async fn registry_leaves_capacity_for_other_projects_and_tells_of_its_overflow() {
     let clients = Arc::new(Clients::default());
     let [shop, blog] = [SHOP, BLOG].map(|name| parse(name).unwrap());
     let listed = |at| {
@@ -280,7 +280,7 @@ async fn registry_leaves_room_for_other_projects_and_tells_of_its_overflow() {
 }
 
 #[test]
-fn denied_client_without_room_overflows_the_registry_of_its_key() {
+fn denied_client_over_the_quota_overflows_the_registry_of_its_key() {
     let shop = parse(SHOP).unwrap();
     let other = parse(&format!("{}/other", shop.project)).unwrap();
     let key = Counted { at: &shop, id: 7, is_canary: false };

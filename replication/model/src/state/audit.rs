@@ -18,7 +18,7 @@ use crate::rollout::{Pace, Policy, Signal, Step};
 /// The actor of an expiry.
 const CLOCK: &str = "clock";
 
-/// Leaves room for the subject in the record of a sign-in.
+/// Leaves space for the subject in the record of a sign-in.
 const RULES_BYTES: usize = 64;
 
 impl Changes {

@@ -140,7 +140,7 @@ impl State {
             }
         }
         self.refuse_taken(&operator.hash)?;
-        self.make_room_for(&operator, changes)?;
+        self.ensure_capacity_for(&operator, changes)?;
         self.put_operator(operator, changes);
         Ok(Outcome::Done)
     }
@@ -155,7 +155,7 @@ impl State {
         let ends_at_ms = successor.overlap_ends_at_ms(old.expires_at_ms)?;
         self.refuse_taken(&successor.hash)?;
         if ends_at_ms.is_some() {
-            self.make_room_for(&old, changes)?;
+            self.ensure_capacity_for(&old, changes)?;
         }
         let kept_end_ms = if old.keeps_end { old.expires_at_ms } else { None };
         let new = Operator {
@@ -203,11 +203,11 @@ impl State {
     }
 
     /// Tokens from sign-ins have bounds of their own, so that they cannot keep an administrator from making a token.
-    fn make_room_for(&mut self, operator: &Operator, changes: &mut Changes) -> Result<(), Refusal> {
+    fn ensure_capacity_for(&mut self, operator: &Operator, changes: &mut Changes) -> Result<(), Refusal> {
         if operator.signed_in.is_some() {
-            return self.make_room_for_sign_in(operator, changes);
+            return self.ensure_capacity_for_sign_in(operator, changes);
         }
-        self.directory.must_have_room(Shared::Tokens, &operator.projects, 1)
+        self.directory.must_have_capacity(Shared::Tokens, &operator.projects, 1)
     }
 
     /// Makes all streams that these tokens could have opened check their credential again. Takes a batch,

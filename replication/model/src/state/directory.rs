@@ -57,7 +57,7 @@ pub struct Directory {
     /// Derived from `deleted`, not stored.
     pub(crate) deleted_credentials: RedBlackTreeMapSync<KeyId, Owner>,
     pub(crate) purged: RedBlackTreeMapSync<EnvironmentRef, Purged>,
-    /// Stands for all names that `purged` had no room for.
+    /// Stands for all names that did not fit into `purged`.
     pub(crate) purged_floor: Option<Purged>,
     pub(crate) issuers: Issuers,
     pub(crate) fleet: Fleet,

@@ -90,14 +90,14 @@ impl State {
             }
             let siblings = self.directory.id_lists_of(&at.environment).count();
             within(siblings, bounds::MAX_ID_LISTS_PER_ENVIRONMENT, "lists in an environment")?;
-            self.directory.must_have_room(Shared::Lists, project, 1)?;
+            self.directory.must_have_capacity(Shared::Lists, project, 1)?;
         }
         let (mut added, removed) = effect(&self.listed_ids.get(&at).cloned().unwrap_or_default(), change);
         let (added_count, removed_count) = (added.len() as u64, removed.len() as u64);
         check_removal(&at, &list, removed_count, change.accept_removal)?;
         if let Some(growth @ 1..) = added.len().checked_sub(removed.len()) {
             within(list.ids as usize + growth - 1, bounds::MAX_IDS_PER_LIST, "ids in a list")?;
-            self.directory.must_have_room(Shared::Ids, project, growth)?;
+            self.directory.must_have_capacity(Shared::Ids, project, growth)?;
         }
 
         let ids = Arc::make_mut(self.listed_ids.entry(at.clone()).or_default());

@@ -221,8 +221,8 @@ impl State {
         Ok(Outcome::Done)
     }
 
-    /// Makes room for another token of this operator's principal. It never ends the operator's own token.
-    pub(super) fn make_room_for_sign_in(
+    /// Frees capacity for another token of this operator's principal. It never ends the operator's own token.
+    pub(super) fn ensure_capacity_for_sign_in(
         &mut self,
         operator: &Operator,
         changes: &mut Changes,

@@ -21,7 +21,7 @@ impl State {
             return Err(Refusal::Exists(format!("project {name}")));
         }
         directory.must_not_be_reserved((&name).into())?;
-        directory.must_have_room(Shared::Projects, &[], 1)?;
+        directory.must_have_capacity(Shared::Projects, &[], 1)?;
         let first_audit_sequence =
             if directory.state_version() >= 4 { directory.audit.head.sequence + 1 } else { 0 };
         self.edit_row(RowKey::Project(name.clone()), changes, |directory| {
@@ -42,7 +42,7 @@ impl State {
             return Err(Refusal::Exists(format!("environment {at}")));
         }
         directory.must_not_be_reserved((&at).into())?;
-        directory.must_have_room(Shared::Environments, from_ref(&at.project), 1)?;
+        directory.must_have_capacity(Shared::Environments, from_ref(&at.project), 1)?;
         // Clients may hold versions of this name from a lost history, or from a purged environment.
         let floor = directory.version_floor();
         let purged = directory.purged(&at);

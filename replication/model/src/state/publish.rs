@@ -115,7 +115,7 @@ impl Directory {
             self.must_not_be_reverted(at, digest, overrides)?;
         }
         if policy.is_some() && head.staged.is_none() {
-            self.must_have_room(Shared::Rollouts, std::slice::from_ref(&at.project), 1)?;
+            self.must_have_capacity(Shared::Rollouts, std::slice::from_ref(&at.project), 1)?;
         }
         let policy = policy.map(|(name, policy)| (name.clone(), policy.clone()));
         Ok(PublishPlan { version, is_repeat, policy })

@@ -21,7 +21,7 @@ impl State {
             QuotaTarget::Project(name) => {
                 self.directory.find_project(name)?;
                 if is_new {
-                    self.directory.must_have_room(Shared::Quotas, &[], 1)?;
+                    self.directory.must_have_capacity(Shared::Quotas, &[], 1)?;
                 }
             }
             QuotaTarget::Key(id) => {
@@ -36,7 +36,7 @@ impl State {
     }
 
     pub(super) fn require_quota_capacity(&self, key: &SdkKey) -> Result<(), Refusal> {
-        self.directory.must_have_room(Shared::Quotas, from_ref(&key.environment.project), 1)
+        self.directory.must_have_capacity(Shared::Quotas, from_ref(&key.environment.project), 1)
     }
 
     pub(super) fn put_quota(

@@ -12,7 +12,7 @@ use crate::wire;
 
 /// Actions whose newest records are kept beside [`MAX_AUDIT_RECORDS`], each with their number. They push out only
 /// each other. Only an action that is new in its state version may be added, because old logs must replay alike.
-const OWN_ROOMS: &[(&str, usize)] = &[
+const OWN_QUOTAS: &[(&str, usize)] = &[
     (action::TRIM_AUDIT, 100), // Only the newest one is needed to verify the chain.
     (action::SIGN_IN, 20_000), // Two days of a large company. A token from a sign-in lives for one at most.
     (action::SIGN_OUT, 5_000),
@@ -34,8 +34,8 @@ enum Holder {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Retention {
     shared: Holdings<u64, Holder>,
-    /// In the order of [`OWN_ROOMS`].
-    own: [Holdings<u64, ()>; OWN_ROOMS.len()],
+    /// In the order of [`OWN_QUOTAS`].
+    own: [Holdings<u64, ()>; OWN_QUOTAS.len()],
     /// Spares each trim the hashing of all records.
     hashes: BTreeMap<u64, Hash>,
 }
@@ -51,19 +51,22 @@ impl Retention {
 
     fn add(&mut self, sequence: u64, hash: Hash, record: &Record) {
         self.hashes.insert(sequence, hash);
-        if let Some(room) = OWN_ROOMS.iter().position(|(action, _)| *action == record.action) {
-            return self.own[room].insert(sequence, ());
+        if let Some(index) = OWN_QUOTAS.iter().position(|(action, _)| *action == record.action) {
+            return self.own[index].insert(sequence, ());
         }
         let unowned = if record.outcome == DONE { Holder::Cluster } else { Holder::Refusals };
         self.shared.insert(sequence, record.share().map_or(unowned, Holder::Project));
     }
 
     fn pop_excess(&mut self, has_shares: bool) -> Option<u64> {
-        let mut own =
-            self.own.iter().zip(OWN_ROOMS).filter_map(|(room, (_, limit))| room.excess(*limit, false));
+        let mut own = self
+            .own
+            .iter()
+            .zip(OWN_QUOTAS)
+            .filter_map(|(holdings, (_, limit))| holdings.excess(*limit, false));
         let sequence = self.shared.excess(MAX_AUDIT_RECORDS, has_shares).or_else(|| own.next())?;
         self.shared.remove(sequence);
-        self.own.iter_mut().for_each(|room| room.remove(sequence));
+        self.own.iter_mut().for_each(|holdings| holdings.remove(sequence));
         self.hashes.remove(&sequence);
         Some(sequence)
     }

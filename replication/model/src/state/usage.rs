@@ -12,7 +12,7 @@ use crate::row::RowKey;
 use crate::share::Shared;
 use crate::wire;
 
-/// Derived from the rows. Deleted rows count, so that an undelete always has room. `None` is the whole cluster.
+/// Derived from the rows. Deleted rows count, so that an undelete always fits. `None` is the whole cluster.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Usage(RedBlackTreeMapSync<(Shared, Option<Name>), usize>);
 
@@ -97,8 +97,8 @@ impl Directory {
         }
     }
 
-    /// Refuses unless the cluster and each of these projects have room for `growth` more, which is at least 1.
-    pub(super) fn must_have_room(
+    /// Refuses unless the cluster and each of these projects have capacity for `growth` more, which is at least 1.
+    pub(super) fn must_have_capacity(
         &self,
         what: Shared,
         projects: &[Name],

@@ -217,7 +217,7 @@ fn staged_write_ends_a_pin_only_when_its_rollout_is_done() {
 }
 
 #[test]
-fn oldest_pins_make_room_and_switches_go_last() {
+fn oldest_pins_are_evicted_and_switches_go_last() {
     let mut cluster = cluster();
     cluster.add_pins(vec![pin("entry/cart", Cause::Off)]);
     cluster.add_pins((0..MAX_PINS).map(|n| pin(&format!("entry/{n}"), Cause::TakenBack)).collect());

@@ -137,7 +137,7 @@ fn principal_loses_its_oldest_token_at_the_bound() {
 }
 
 #[test]
-fn ten_thousand_sign_ins_a_day_take_no_room_from_others() {
+fn ten_thousand_sign_ins_a_day_take_no_capacity_from_others() {
     const PER_DAY: usize = 10_000;
     const DAYS: usize = 6;
     let mut cluster = trusting();

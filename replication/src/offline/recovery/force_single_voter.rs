@@ -63,7 +63,7 @@ impl Stopped {
 
         let recovered = wait(async {
             // First, because the old peers refuse a node with a new incarnation.
-            self.disk.store.require_room(&self.applied)?;
+            self.disk.store.require_space(&self.applied)?;
             let log = &mut self.disk.log;
             vote(log, node_id, term).await?;
             files::remove_file(&Mark::Retired.path(self.disk.data_dir.path()))?;

@@ -8,7 +8,7 @@ use meridian_model::{Document, EnvironmentRef};
 
 use super::Served;
 
-/// Covers a poller that has missed a few changes, and leaves room to other environments.
+/// Covers a poller that has missed a few changes, and leaves capacity to other environments.
 const MAX_PER_ENVIRONMENT: usize = 4;
 
 /// Bounds a search. A client whose base is gone gets the whole document.

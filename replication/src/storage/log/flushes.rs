@@ -60,8 +60,8 @@ impl FlushTimes {
         self.longest_wait().max(Duration::from_micros(self.0.last_micros.load(Relaxed)))
     }
 
-    /// Waits until the log has room for more entries.
-    pub(crate) async fn room(&self) {
+    /// Waits until the log has capacity for more entries.
+    pub(crate) async fn wait_for_capacity(&self) {
         while self.0.backlog_bytes.load(Relaxed) >= MAX_BACKLOG_BYTES {
             tokio::time::sleep(BACKLOG_POLL_INTERVAL).await;
         }

@@ -1,7 +1,7 @@
 //! The writes that raft-log has not taken yet, in the order of the calls.
 //!
-//! [`FlushTimes::room`](super::FlushTimes::room) bounds the entries in the queue. The other writes are small, and
-//! the supervisor stops Raft when the disk completes no sync.
+//! [`FlushTimes::wait_for_capacity`](super::FlushTimes::wait_for_capacity) bounds the entries in the queue. The other
+//! writes are small, and the supervisor stops Raft when the disk completes no sync.
 
 use std::collections::VecDeque;
 use std::{io, mem};

@@ -100,10 +100,10 @@ impl Shared {
     pub(super) fn write_in_place(&self) -> InPlace {
         let Some(mut engine) = self.engine.try_write() else { return InPlace::MayBlock };
         let Some(engine) = engine.as_mut() else { return InPlace::MayBlock };
-        let room = end_offset(&mut engine.log).map_or(0, |end| engine.chunk_end.saturating_sub(end));
+        let remaining = end_offset(&mut engine.log).map_or(0, |end| engine.chunk_end.saturating_sub(end));
         let memory = self.memory.lock();
         match memory.queue.max_bytes() {
-            Some(bytes) if bytes <= MAX_IN_PLACE_BYTES && (bytes as u64) < room => {
+            Some(bytes) if bytes <= MAX_IN_PLACE_BYTES && (bytes as u64) < remaining => {
                 InPlace::Written(self.write_batch(engine, memory))
             }
             _ => InPlace::MayBlock,

@@ -70,7 +70,7 @@ fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             } else if !snapshot_postponed.is_empty() {
                 let seen = format!("node {node_id} postpones its snapshot: {snapshot_postponed}");
                 Some(Subject::Disk.needs_human(seen, MEND))
-            } else if spare_room.is_some_and(|room| room.bytes == 0) {
+            } else if spare_room.is_some_and(|spare| spare.bytes == 0) {
                 Some(Subject::Disk.needs_human(
                     format!("the disk of node {node_id} has space only for emergency changes"),
                     "free space, or shorten a history with `meridian env set PROJECT/ENV --keep-releases 10`. \

@@ -33,15 +33,15 @@ const MAX_DESCRIPTIONS: usize = 5;
 struct Budget {
     comparisons: usize,
     bytes: u64,
-    /// The last release that had room.
+    /// The last release that fitted.
     admitted: Option<Version>,
 }
 
 impl Budget {
     /// A release takes once, so that each page gets past its first release.
     fn take(&mut self, release: &Release) -> bool {
-        let has_room = self.comparisons < MAX_COMPARISONS && self.bytes < MAX_COMPARED_BYTES;
-        if has_room && self.admitted != Some(release.version) {
+        let has_capacity = self.comparisons < MAX_COMPARISONS && self.bytes < MAX_COMPARED_BYTES;
+        if has_capacity && self.admitted != Some(release.version) {
             self.comparisons += 1;
             self.bytes += release.size_bytes;
             self.admitted = Some(release.version);

@@ -75,7 +75,7 @@ pub(super) async fn prepare_mirrored(
     attempt: &Attempt<'_>,
     mirror: &Mirror,
     sent: &Sent,
-    has_room: bool,
+    has_space: bool,
 ) -> Result<Prepared, WriteError> {
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
@@ -109,7 +109,7 @@ pub(super) async fn prepare_mirrored(
         && !planted("mirror-stages-switches");
     let taken = match sent {
         Sent::Invalid(hold, _) => Err(hold.clone()),
-        Sent::Valid(..) if !has_room => Err(SyncStatus::new(
+        Sent::Valid(..) if !has_space => Err(SyncStatus::new(
             State::Held,
             "the voters' disks have space only for emergency changes, such as disabling a flag: see `meridian doctor`",
         )),

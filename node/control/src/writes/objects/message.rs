@@ -40,14 +40,14 @@ pub(super) fn message(attempt: &Attempt<'_>, Derived { draft, ids, changes, .. }
     format!("{done}{separator}{own}")
 }
 
-/// Names the changes, switches first. It leaves room for a colon and a space within `most_bytes`.
+/// Names the changes, switches first. It allows for a colon and a space within `most_bytes`.
 pub(in crate::writes) fn what_was_done<'a>(
     changes: impl Iterator<Item = (&'a str, &'a ObjectChange)>,
     most_bytes: usize,
 ) -> String {
     let mut changes = Vec::from_iter(changes);
     changes.sort_by_key(|(_, change)| change.switch().is_none());
-    let mut room_bytes = most_bytes - "and 10000 more: ".len();
+    let mut remaining_bytes = most_bytes - "and 10000 more: ".len();
     let parts = changes.iter().map_while(|(id, change)| {
         let id = quoted_id(id);
         let part = match (change.switch(), change) {
@@ -58,7 +58,7 @@ pub(in crate::writes) fn what_was_done<'a>(
             (None, ObjectChange::Resume) => format!("{id} resumed"),
             (None, _) => format!("{id} set"),
         };
-        room_bytes = room_bytes.checked_sub(part.len() + ", ".len())?;
+        remaining_bytes = remaining_bytes.checked_sub(part.len() + ", ".len())?;
         Some(part)
     });
     let mut parts: Vec<_> = parts.collect();

@@ -91,7 +91,7 @@ pub(in crate::writes) fn overtake(
 }
 
 /// Takes the newest change out of a full queue, and a kill switch last. `None` if only stops are left.
-pub(super) fn make_room(
+pub(super) fn evict_for_stop(
     stop: &QueuedChange,
     queue: &mut BTreeMap<u64, &QueuedChange>,
     receipt: &mut Receipt,

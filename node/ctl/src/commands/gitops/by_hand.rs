@@ -92,7 +92,7 @@ pub(super) fn has_any(history: &[Release]) -> bool {
 
 /// Whether the leader writes such a message for a change of objects, as in `gate/checkout off: cart is slow`.
 pub(super) fn is_change_of_objects(message: &str) -> bool {
-    // A long message leaves no room for ids.
+    // A long message leaves no space for ids.
     if let Some((count, _)) = message.strip_prefix("and ").and_then(|rest| rest.split_once(" more")) {
         return count.parse::<u32>().is_ok();
     }

@@ -60,9 +60,9 @@ impl PlanView<'_> {
         let mut text = Vec::new();
         let mut excerpts = Excerpts::default();
         let mut left_out = 0;
-        let has_room = |text: &[u8]| self.is_full || text.len() < MAX_BYTES;
+        let has_space = |text: &[u8]| self.is_full || text.len() < MAX_BYTES;
         for change in changes {
-            if !has_room(&text) {
+            if !has_space(&text) {
                 left_out += 1;
                 continue;
             }
@@ -76,7 +76,7 @@ impl PlanView<'_> {
             writeln!(text)?;
         }
         for list in lists {
-            match has_room(&text) {
+            match has_space(&text) {
                 true => self.list(list, now_ms, &mut text)?,
                 false => left_out += 1,
             }

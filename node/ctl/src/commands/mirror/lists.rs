@@ -202,7 +202,7 @@ fn refusal(target: &Target<'_>, error: Error) -> Result<Failure, Error> {
             let command = format!("meridian mirror resume {} --accept removed", target.at);
             format!("more than half of its ids are gone at the source: if that is intended, run `{command}`")
         }
-        // A disk without room gives no time for a retry.
+        // A full disk gives no time for a retry.
         Error::Refused { .. } | Error::Invalid { .. } | Error::Busy { retry_after: None, .. } => {
             error.to_string()
         }

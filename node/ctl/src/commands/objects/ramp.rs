@@ -89,7 +89,7 @@ async fn read_flag(client: &Client, ramp: &Ramp, output: Output) -> Result<Flag,
     let users = if ramp.everyone_else { Users::EveryoneElse } else { Users::OfRule };
     let flag = Flag::read_newest(client, at, &ramp.id, users).await?;
     let share = flag.share(at)?;
-    flag.must_have_room(client, at, ramp.steps.last().copied().unwrap_or_default()).await?;
+    flag.must_be_able_to_grow(client, at, ramp.steps.last().copied().unwrap_or_default()).await?;
     if let Some(condition) = share.condition() {
         output.note(&clean(&format!(
             "note: the percentage applies only if {condition}; --everyone-else keeps that rule, and ramps all other users"

@@ -21,7 +21,7 @@ pub(super) struct Evaluators<'a> {
     /// The bound of the set with its evaluators in place.
     max_bytes: usize,
     /// What references may still add. `None` after a bound was exceeded.
-    room_bytes: Option<usize>,
+    remaining_bytes: Option<usize>,
     /// Whether providers can substitute them. A set that would grow too large is served with its references.
     are_plain: bool,
 }
@@ -43,7 +43,7 @@ impl<'a> Evaluators<'a> {
             by_name: parsed.collect(),
             max_bytes,
             are_plain,
-            room_bytes: Some((max_bytes + own_bytes).saturating_sub(root.text().len())),
+            remaining_bytes: Some((max_bytes + own_bytes).saturating_sub(root.text().len())),
         }
     }
 
@@ -62,9 +62,9 @@ impl<'a> Evaluators<'a> {
         path: &Path<'_>,
         findings: &mut Findings,
     ) -> bool {
-        let Some(room_bytes) = self.room_bytes.take() else { return false };
-        match self.expand(targeting, MAX_LEVELS, room_bytes) {
-            Ok(left_bytes) => self.room_bytes = Some(left_bytes),
+        let Some(remaining_bytes) = self.remaining_bytes.take() else { return false };
+        match self.expand(targeting, MAX_LEVELS, remaining_bytes) {
+            Ok(left_bytes) => self.remaining_bytes = Some(left_bytes),
             Err(Excess::Levels) => {
                 let text = format_args!(
                     "its evaluators refer to each other in a cycle, or nest over {MAX_LEVELS} levels"
@@ -80,7 +80,7 @@ impl<'a> Evaluators<'a> {
                 findings.add(severity, rule::DOCUMENT_TOO_LARGE, path, text);
             }
         }
-        self.room_bytes.is_some()
+        self.remaining_bytes.is_some()
     }
 
     /// How deep a rule nests with its evaluators in place. Only for a rule that [fits](Self::fit).
@@ -94,18 +94,25 @@ impl<'a> Evaluators<'a> {
         1 + deepest.unwrap_or(0)
     }
 
-    /// Returns the room that is left.
-    fn expand(&self, expression: &Expression<'_>, levels: usize, room_bytes: usize) -> Result<usize, Excess> {
-        let inner = |room_bytes, part: &Expression<'_>| {
-            self.expand(part, levels.checked_sub(1).ok_or(Excess::Levels)?, room_bytes)
+    /// Returns the bytes that are left.
+    fn expand(
+        &self,
+        expression: &Expression<'_>,
+        levels: usize,
+        remaining_bytes: usize,
+    ) -> Result<usize, Excess> {
+        let inner = |remaining_bytes, part: &Expression<'_>| {
+            self.expand(part, levels.checked_sub(1).ok_or(Excess::Levels)?, remaining_bytes)
         };
         match (self.target(expression), expression) {
-            (Some((rule, bytes)), _) => inner(room_bytes.checked_sub(*bytes).ok_or(Excess::Bytes)?, rule),
-            (None, Expression::List(items)) => items.iter().try_fold(room_bytes, inner),
-            (None, Expression::Object(members)) => {
-                members.iter().map(|(_, value)| value).try_fold(room_bytes, inner)
+            (Some((rule, bytes)), _) => {
+                inner(remaining_bytes.checked_sub(*bytes).ok_or(Excess::Bytes)?, rule)
             }
-            (None, _) => Ok(room_bytes),
+            (None, Expression::List(items)) => items.iter().try_fold(remaining_bytes, inner),
+            (None, Expression::Object(members)) => {
+                members.iter().map(|(_, value)| value).try_fold(remaining_bytes, inner)
+            }
+            (None, _) => Ok(remaining_bytes),
         }
     }
 }

@@ -81,8 +81,8 @@ fn is_map_of_entities(map: Node<'_>) -> bool {
 
 /// `around` counts the levels around each entry of the part.
 fn check_levels(part: Node<'_>, around: usize, path: &Path<'_>, findings: &mut Findings) {
-    let room = MAX_PORTABLE_LEVELS - around;
-    if part.levels() <= room + 1 {
+    let levels_left = MAX_PORTABLE_LEVELS - around;
+    if part.levels() <= levels_left + 1 {
         return;
     }
     let text = format_args!(
@@ -91,7 +91,7 @@ fn check_levels(part: Node<'_>, around: usize, path: &Path<'_>, findings: &mut F
     if part.kind() == Kind::Array {
         findings.warning(DOCUMENT_NOT_PORTABLE, path, text);
     }
-    for (name, _) in part.members().into_iter().filter(|(_, entry)| entry.levels() > room) {
+    for (name, _) in part.members().into_iter().filter(|(_, entry)| entry.levels() > levels_left) {
         findings.warning(DOCUMENT_NOT_PORTABLE, &path.key(&name), text);
     }
 }

@@ -52,16 +52,16 @@ pub(super) struct Sum {
     pub(super) reports: u64,
 }
 
-/// Adds a report to the newest sum of its application, or begins another. False if there is no room.
+/// Adds a report to the newest sum of its application, or begins another. False if it does not fit.
 pub(super) fn add(sums: &mut Vec<Sum>, usage: &Usage) -> bool {
     let newest = sums.iter_mut().rfind(|sum| sum.usage.app_name == usage.app_name);
     if newest.is_some_and(|sum| sum.try_add(usage)) {
         return true;
     }
     let mut sum = Sum::new(&usage.app_name);
-    let has_room = sums.len() < MAX_SUMS && sum.try_add(usage);
-    sums.extend(has_room.then_some(sum));
-    has_room
+    let has_capacity = sums.len() < MAX_SUMS && sum.try_add(usage);
+    sums.extend(has_capacity.then_some(sum));
+    has_capacity
 }
 
 impl Sum {

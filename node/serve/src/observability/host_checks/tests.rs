@@ -88,14 +88,14 @@ fn host_checks_report_expiring_certificates() {
 
 #[test]
 fn host_checks_report_low_disk_space() {
-    let room = |free: &str, data: &str| {
+    let disk_space = |free: &str, data: &str| {
         format!("node 2: {free} of 30.0 GB are free on the disk with data_dir, which takes {data}")
     };
     check(|it| it.disk_free_bytes = 5 * GB, &[]);
-    check(|it| it.disk_free_bytes = 4 * GB, &[&room("4.0 GB", "1.0 GB")]);
-    check(|it| it.disk_free_bytes = GB, &[&format!("!{}", room("1.0 GB", "1.0 GB"))]);
-    // A large state needs room to be written once more.
-    check(|it| it.data_bytes = 12 * GB, &[&room("20.0 GB", "12.0 GB")]);
+    check(|it| it.disk_free_bytes = 4 * GB, &[&disk_space("4.0 GB", "1.0 GB")]);
+    check(|it| it.disk_free_bytes = GB, &[&format!("!{}", disk_space("1.0 GB", "1.0 GB"))]);
+    // A large state needs space to be written once more.
+    check(|it| it.data_bytes = 12 * GB, &[&disk_space("20.0 GB", "12.0 GB")]);
     check(|it| (it.disk_free_bytes, it.disk_total_bytes) = (0, 0), &[]);
 }
 

@@ -64,9 +64,9 @@ impl Ledger {
     }
 
     /// Adds responses to readers. Requests rejected for overload count as failed.
-    pub(super) fn add_reads(&mut self, taken: TallyCounts, without_room: u64) {
+    pub(super) fn add_reads(&mut self, taken: TallyCounts, overloaded: u64) {
         let mut others = taken.others;
-        others.answers += Counts { good: 0, bad: without_room };
+        others.answers += Counts { good: 0, bad: overloaded };
         let mut sum = others;
         taken.projects.iter().for_each(|(_, reads)| sum.add(*reads));
         self.add(Slo::Reads, sum.answers);
@@ -119,8 +119,8 @@ impl Ledger {
     }
 
     fn probed(&mut self, region: String) -> Option<&mut Series> {
-        let has_room = self.reached.len() < MAX_REGIONS || self.reached.contains_key(&region);
-        has_room.then(|| self.reached.entry(region).or_default())
+        let has_capacity = self.reached.len() < MAX_REGIONS || self.reached.contains_key(&region);
+        has_capacity.then(|| self.reached.entry(region).or_default())
     }
 
     /// The counts that this node reports to the others.

@@ -1,6 +1,6 @@
 //! Separate series for the busiest projects. All other projects share one count.
 //!
-//! A project enters when there is room, or when it had more than twice the reads of an incumbent within a
+//! A project enters when a place is free, or when it had more than twice the reads of an incumbent within a
 //! minute, so that similar projects do not keep replacing each other. The counts of a replaced project stay
 //! in its region's sum.
 
@@ -64,7 +64,7 @@ impl TopProjects {
         top.into_iter()
     }
 
-    /// The project's series, which are created if there is room.
+    /// The project's series, which are created if a place is free.
     fn entry(&mut self, project: &Name) -> Option<&mut ProjectSeries> {
         if self.top.len() < MAX_TOP_PROJECTS {
             self.top.entry(project.clone()).or_default();

@@ -109,7 +109,7 @@ impl Inner {
         (is_asked && self.may_report()).then_some(SamplingReason::Asked)
     }
 
-    /// Whether there is room in this second for one more.
+    /// Whether the limit of this second allows one more.
     fn may_report(&self) -> bool {
         const COUNT_BITS: u32 = 32;
         let second = self.began.elapsed().as_secs();

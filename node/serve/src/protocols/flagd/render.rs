@@ -31,7 +31,7 @@ pub async fn cached(
         .await
 }
 
-/// The scope adds at most 160 bytes, for which the document size limit leaves room. Fails if the document is
+/// The scope adds at most 160 bytes, for which the document size limit leaves a margin. Fails if the document is
 /// damaged or was validated by other rules.
 pub fn render(document: &Bytes, at: &EnvironmentRef) -> Result<Bytes, serde_json::Error> {
     render_part(document, document.len(), at)

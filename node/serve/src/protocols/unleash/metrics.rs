@@ -17,6 +17,7 @@ use serde_json::json;
 use serde_json::value::RawValue;
 
 use super::identify;
+use crate::capacity::ReadError;
 use crate::events::batch::{BatchError, MAX_BATCH_EVENTS};
 use crate::events::relay::json_headers;
 use crate::events::relay::sums::{Counts, Usage};
@@ -24,13 +25,12 @@ use crate::http::{Call, Refusal};
 use crate::intake::{IntakeError, Upload};
 use crate::reads::access::Reader;
 use crate::render::coding::Coding;
-use crate::room::ReadError;
 
 /// Fits the counts of 10,000 features. A larger report is dropped with 202, because 413 ends the Node SDK's reports
 /// for good.
 const MAX_REPORT_BYTES: usize = 1 << 20;
 
-/// A registration has a few names. It takes no room in the budget of events, so it must be small.
+/// A registration has a few names. It takes no capacity in the budget of events, so it must be small.
 pub(super) const MAX_REGISTRATION_BYTES: usize = 16 << 10;
 
 /// Each event repeats the application's name.
@@ -124,9 +124,9 @@ pub(super) async fn take(
         Sender::Browser => crate::events::Sender::ClientSide,
         Sender::Server | Sender::UnleashEdge => call.context.access.sender_of(&reader),
     };
-    let mut room = intake.reserve(reader.claimant(), call.from, event_sender);
+    let mut claim = intake.reserve(reader.claimant(), call.from, event_sender);
     let at = reader.environment;
-    let body = match room.read(body, MAX_REPORT_BYTES).await {
+    let body = match claim.read(body, MAX_REPORT_BYTES).await {
         Ok(body) => body,
         Err(ReadError::TooLarge) => return Ok(drop_oversized(call)),
         Err(error @ ReadError::BrokeOff) => {
@@ -135,13 +135,13 @@ pub(super) async fn take(
         Err(ReadError::Crowded(crowded)) => return Err(IntakeError::from(crowded).into()),
     };
     let sent = body.clone();
-    let turn = intake.turn(&at.project, event_sender, &room).await?;
-    // The room moves along, because the work continues if the client disconnects.
+    let turn = intake.turn(&at.project, event_sender, &claim).await?;
+    // The claim moves along, because the work continues if the client disconnects.
     let converted =
-        turn.run(move || (coding.open(body).and_then(|report| convert(sender, &report)), room)).await;
-    let (Converted { events, is_cut_off, for_relay }, mut room) =
+        turn.run(move || (coding.open(body).and_then(|report| convert(sender, &report)), claim)).await;
+    let (Converted { events, is_cut_off, for_relay }, mut claim) =
         match converted.ok_or(IntakeError::Interrupted)? {
-            (Ok(converted), room) => (converted, room),
+            (Ok(converted), claim) => (converted, claim),
             (Err(BatchError::TooLarge { .. }), _) => return Ok(drop_oversized(call)),
             (Err(BatchError::Json(error)), _) => {
                 let text = format_args!("the body is not a report of metrics: {error}");
@@ -149,7 +149,7 @@ pub(super) async fn take(
             }
             (Err(error), _) => return Err(error.into()),
         };
-    room.grow(events.len()).map_err(IntakeError::from)?;
+    claim.grow(events.len()).map_err(IntakeError::from)?;
     let session_id = headers.get("unleash-connection-id").and_then(|id| id.to_str().ok()).map(str::to_owned);
     let upload = Upload {
         body: events,
@@ -157,7 +157,7 @@ pub(super) async fn take(
         session_id,
         sender: event_sender,
         is_counted: false,
-        room,
+        claim,
     };
     intake.take(at.clone(), upload).await?;
     if is_cut_off {

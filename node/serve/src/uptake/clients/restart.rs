@@ -59,7 +59,7 @@ impl Clients {
     }
 
     /// Whether the ledgers of further keys fit.
-    pub(in crate::uptake) fn has_room_for_keys(&self) -> bool {
+    pub(in crate::uptake) fn has_capacity_for_keys(&self) -> bool {
         self.index.read().keys.len() < MAX_KEYS
     }
 

@@ -140,7 +140,7 @@ impl Flag {
 
     /// Refuses a ramp to 100 % of a rule that covers only some users and is at 100 % already, as that of a flag for the staff is.
     /// Its author wants more users. The exception is a repeated ramp, whose last step was the flag's last change.
-    pub(super) async fn must_have_room(
+    pub(super) async fn must_be_able_to_grow(
         &self,
         client: &Client,
         at: &EnvironmentName,

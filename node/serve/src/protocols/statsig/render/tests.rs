@@ -107,10 +107,11 @@ fn checksum_changes_with_content_and_time() {
 #[test]
 fn largest_document_renders_within_sdk_limit() {
     let published = SAMPLE.trim_end().strip_suffix('}').unwrap();
-    let room = formats::max_document_bytes(Format::Statsig, meridian_model::bounds::MAX_DOCUMENT_BYTES)
-        - published.len()
-        - r#","pad":""}"#.len();
-    let published = format!(r#"{published},"pad":"{}"}}"#, "x".repeat(room));
+    let padding_bytes =
+        formats::max_document_bytes(Format::Statsig, meridian_model::bounds::MAX_DOCUMENT_BYTES)
+            - published.len()
+            - r#","pad":""}"#.len();
+    let published = format!(r#"{published},"pad":"{}"}}"#, "x".repeat(padding_bytes));
     let report = formats::check(Format::Statsig, published.as_bytes());
     assert_eq!(report.findings(), []);
 

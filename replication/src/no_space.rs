@@ -6,8 +6,8 @@ use meridian_model::EnvironmentRef;
 
 /// Why the leader refuses growth.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NoRoom {
-    /// The voters without room.
+pub struct NoSpace {
+    /// The voters without space.
     pub(crate) nodes: Vec<u64>,
     /// The largest first.
     pub(crate) histories: Vec<HistorySize>,
@@ -22,7 +22,7 @@ pub struct HistorySize {
     pub bytes: u64,
 }
 
-impl NoRoom {
+impl NoSpace {
     pub(crate) fn hide_unless(&mut self, may_know: impl Fn(&EnvironmentRef) -> bool) {
         for history in &mut self.histories {
             history.at.take_if(|at| !may_know(at));
@@ -30,7 +30,7 @@ impl NoRoom {
     }
 }
 
-impl fmt::Display for NoRoom {
+impl fmt::Display for NoSpace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let nodes = Vec::from_iter(self.nodes.iter().map(u64::to_string)).join(", ");
         write!(

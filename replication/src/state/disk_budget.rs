@@ -7,7 +7,7 @@ const LARGEST_GROWTH_BYTES: u64 = 3 * (16 << 20);
 
 /// One measurement.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Room {
+pub(super) struct DiskBudget {
     pub(super) space: Space,
     /// The last log entry that is counted.
     pub(super) index: u64,
@@ -19,13 +19,13 @@ pub(super) struct Room {
     pub(super) awaits_patches: bool,
 }
 
-impl Room {
+impl DiskBudget {
     /// The free space that growth may use.
     pub(super) fn spare_bytes(&self) -> u64 {
         self.space.free_bytes.saturating_sub(self.kept_bytes())
     }
 
-    /// Includes spare room for the publishes that come before other files have made way.
+    /// Includes spare space for the publishes that come before other files have made way.
     pub(super) fn claim(&self) -> DiskClaim {
         let bytes = self.kept_bytes() + self.space.reserve_bytes().max(LARGEST_GROWTH_BYTES);
         DiskClaim { bytes, is_met: self.space.free_bytes >= bytes }

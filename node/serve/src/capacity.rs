@@ -1,6 +1,6 @@
 //! Bytes or places that clients hold, shared by the rule of [`meridian_ratelimit::slots`] (ADR 0057).
 //!
-//! A room has no queue, so a client that stalls keeps no other one waiting. When the room is full, a claim displaces
+//! A pool has no queue, so a client that stalls keeps no other one waiting. When the pool is full, a claim displaces
 //! those of a heavier tenant, or is refused. The holder of a displaced claim must let go of what it holds.
 
 use std::net::SocketAddr;
@@ -22,13 +22,13 @@ use crate::fault_injection::{self, Bug};
 /// What a request holds besides its body. It bounds the number of small uploads.
 const REQUEST_BYTES: usize = 8 << 10;
 
-/// Retry delays are guesses, because room can become free at any time.
+/// Retry delays are guesses, because capacity can become free at any time.
 const MIN_RETRY_DELAY: Duration = Duration::from_secs(1);
 const MAX_RETRY_DELAY: Duration = Duration::from_secs(3);
 
 /// Cheap to clone.
 #[derive(Clone, Debug)]
-pub struct Room {
+pub struct CapacityPool {
     /// Each slot has the token that displaces its claim.
     slots: Arc<Mutex<Slots<Tenant, CancellationToken>>>,
     capacity: usize,
@@ -44,7 +44,7 @@ pub struct Client {
 /// Gives its amount back when dropped.
 #[derive(Debug)]
 pub struct Claim {
-    room: Room,
+    pool: CapacityPool,
     client: Client,
     /// `None` while it holds nothing.
     slot: Option<Slot>,
@@ -95,7 +95,7 @@ fn address(from: Option<SocketAddr>) -> Tenant {
     Tenant::Address(peer(from))
 }
 
-impl Room {
+impl CapacityPool {
     pub fn new(capacity: usize) -> Self {
         Self { slots: Arc::default(), capacity: fault_injection::capacity(capacity) }
     }
@@ -109,7 +109,7 @@ impl Room {
 
     /// A claim that holds nothing yet. Its displacement cancels the token.
     pub(crate) fn claim(&self, client: Client, displaced: CancellationToken) -> Claim {
-        Claim { room: self.clone(), client, slot: None, displaced }
+        Claim { pool: self.clone(), client, slot: None, displaced }
     }
 
     pub(crate) fn held_by(&self, client: &Client) -> usize {
@@ -156,15 +156,15 @@ impl Claim {
         Ok(bytes.into())
     }
 
-    /// The amount that is still `to_come` takes no room, but counts against rivals. Equal uploads would otherwise
+    /// The amount that is still `to_come` takes no capacity, but counts against rivals. Equal uploads would otherwise
     /// displace the one that is nearest to its end, and none would arrive.
     fn grow_before(&mut self, amount: usize, to_come: usize) -> Result<(), Crowded> {
         let Client { path, is_public } = &self.client;
-        let mut slots = self.room.slots.lock();
+        let mut slots = self.pool.slots.lock();
         if self.displaced.is_cancelled() {
             return Err(Crowded);
         }
-        while slots.held(&[]) + amount > self.room.capacity {
+        while slots.held(&[]) + amount > self.pool.capacity {
             if trial::has(Bug::RoomGoesInOrderOfArrival) {
                 return Err(Crowded);
             }
@@ -187,7 +187,7 @@ impl Claim {
 impl Drop for Claim {
     fn drop(&mut self) {
         if let Some(slot) = self.slot {
-            self.room.slots.lock().remove(slot);
+            self.pool.slots.lock().remove(slot);
         }
     }
 }
@@ -221,48 +221,48 @@ mod tests {
 
     const KB: usize = 1 << 10;
 
-    fn claim(room: &Room, host: u8) -> Claim {
-        room.claim(Client::stranger(Some(([192, 0, 2, host], 1).into())), CancellationToken::new())
+    fn claim(pool: &CapacityPool, host: u8) -> Claim {
+        pool.claim(Client::stranger(Some(([192, 0, 2, host], 1).into())), CancellationToken::new())
     }
 
     /// An upload that stalls after these bytes.
-    async fn stall(room: &Room, host: u8, bytes: usize) -> Result<Bytes, ReadError> {
+    async fn stall(pool: &CapacityPool, host: u8, bytes: usize) -> Result<Bytes, ReadError> {
         let sent = stream::iter([Ok::<_, Infallible>(Frame::data(Bytes::from(vec![0; bytes])))]);
-        claim(room, host).read(StreamBody::new(sent.chain(stream::pending())), 100 * KB).await
+        claim(pool, host).read(StreamBody::new(sent.chain(stream::pending())), 100 * KB).await
     }
 
-    fn upload(room: &Room, host: u8, bytes: usize) -> Result<usize, ReadError> {
+    fn upload(pool: &CapacityPool, host: u8, bytes: usize) -> Result<usize, ReadError> {
         let body = Full::new(Bytes::from(vec![0; bytes]));
-        claim(room, host).read(body, 100 * KB).now_or_never().unwrap().map(|body| body.len())
+        claim(pool, host).read(body, 100 * KB).now_or_never().unwrap().map(|body| body.len())
     }
 
     #[test]
     fn stalled_upload_holds_what_it_sent_until_a_lighter_client_needs_it() {
-        let room = Room::new(100 * KB);
-        let mut stalled = [1, 80 * KB].map(|bytes| Box::pin(stall(&room, 1, bytes)));
+        let pool = CapacityPool::new(100 * KB);
+        let mut stalled = [1, 80 * KB].map(|bytes| Box::pin(stall(&pool, 1, bytes)));
         assert_eq!(stalled.each_mut().map(|upload| upload.now_or_never()), [None, None]);
-        assert_eq!(room.slots.lock().held(&[]), 2 * REQUEST_BYTES + 80 * KB + 1);
-        assert_eq!(upload(&room, 1, KB), Err(Crowded.into()));
-        assert_eq!(upload(&room, 2, KB), Ok(KB));
+        assert_eq!(pool.slots.lock().held(&[]), 2 * REQUEST_BYTES + 80 * KB + 1);
+        assert_eq!(upload(&pool, 1, KB), Err(Crowded.into()));
+        assert_eq!(upload(&pool, 2, KB), Ok(KB));
         assert_eq!(stalled.each_mut().map(|upload| upload.now_or_never()), [Some(Err(Crowded.into())), None]);
         drop(stalled);
-        assert_eq!(room.slots.lock().held(&[]), 0);
+        assert_eq!(pool.slots.lock().held(&[]), 0);
     }
 
     #[test]
     fn upload_does_not_displace_an_equal_one_that_is_further() {
-        let room = Room::new(100 * KB);
-        let mut first = Box::pin(stall(&room, 1, 89 * KB));
+        let pool = CapacityPool::new(100 * KB);
+        let mut first = Box::pin(stall(&pool, 1, 89 * KB));
         assert_eq!(first.as_mut().now_or_never(), None);
-        assert_eq!(upload(&room, 2, 90 * KB), Err(Crowded.into()));
+        assert_eq!(upload(&pool, 2, 90 * KB), Err(Crowded.into()));
         assert_eq!(first.now_or_never(), None);
     }
 
     #[test]
     fn oversized_upload_is_refused_with_or_without_a_length() {
-        let room = Room::new(1_000 * KB);
-        assert_eq!(upload(&room, 1, 100 * KB), Ok(100 * KB));
-        assert_eq!(upload(&room, 1, 100 * KB + 1), Err(ReadError::TooLarge));
-        assert_eq!(stall(&room, 1, 100 * KB + 1).now_or_never(), Some(Err(ReadError::TooLarge)));
+        let pool = CapacityPool::new(1_000 * KB);
+        assert_eq!(upload(&pool, 1, 100 * KB), Ok(100 * KB));
+        assert_eq!(upload(&pool, 1, 100 * KB + 1), Err(ReadError::TooLarge));
+        assert_eq!(stall(&pool, 1, 100 * KB + 1).now_or_never(), Some(Err(ReadError::TooLarge)));
     }
 }

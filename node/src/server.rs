@@ -19,6 +19,7 @@ use meridian_control::backup;
 use meridian_control::http::console;
 use meridian_replication::platform::{self, adopt};
 use meridian_replication::{FatalError, Handle, Options, PeerTls, StartError};
+use meridian_serve::adoption::RegistryFile;
 use meridian_serve::config::Config;
 #[cfg(not(feature = "simulation"))]
 use meridian_serve::config::Listen;
@@ -27,7 +28,6 @@ use meridian_serve::events::peer_activity;
 use meridian_serve::grpc;
 use meridian_serve::observability::{host_status, slo, telemetry};
 use meridian_serve::reads::streams::Streams;
-use meridian_serve::uptake::RosterFile;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use tokio::runtime::{self, Runtime};
 use tokio::time::{Instant, timeout};
@@ -195,7 +195,7 @@ async fn run_with(
     let handle = start_replication(&config, frontend.tls.peers(), listeners.peer).await?;
     let state = grpc::Backend::Member(handle.clone());
     let access = frontend.access(&config, &state);
-    let registry_file = RegistryFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
+    let registry_file = RegistryFile::open(&config.data_dir, has_run_before, &access.adoption).await?;
     let (events, last_use) = (access.events.clone(), access.auth.last_use().clone());
     peer_activity::respond_to_peers(&handle, events.clone(), last_use.clone());
     let replica = access.replica.clone();
@@ -204,7 +204,7 @@ async fn run_with(
         vec![
             Box::new(levels.clone()),
             Box::new(last_use),
-            Box::new(access.uptake.edges.clone()),
+            Box::new(access.adoption.edges.clone()),
             Box::new(events),
         ],
         move || replica.readiness().is_ready().then(|| replica.catalog().view().directory.clone()),

@@ -1,6 +1,6 @@
 //! The methods of [`Handle`] that involve other members.
 //!
-//! Status, service levels, activity, uptake and sampled traces are exchanged directly between nodes. They
+//! Status, service levels, activity, version adoption and sampled traces are exchanged directly between nodes. They
 //! are neither replicated nor stored. Only the status waits for a late member.
 
 use std::collections::HashMap;
@@ -18,10 +18,10 @@ use meridian_proto::raft::{
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::failpoint::uptake_is_lost;
+use crate::failpoint::adoption_call_is_lost;
 use crate::handle::Handle;
 use crate::member::NodeStatus;
-use crate::member::daemon::{ActivityHandler, SampledHandler, UptakeHandler};
+use crate::member::daemon::{ActivityHandler, AdoptionHandler, SampledHandler};
 use crate::membership::change::ListedMember;
 use crate::network::failure_detector::{NoAnswer, Silence, ask_all};
 use crate::network::peer::Client;
@@ -127,13 +127,16 @@ impl Handle {
     }
 
     /// Asks every member what its clients do. The response of a silent member is empty.
-    pub async fn uptake(&self, request: &proto::UptakeRequest) -> Vec<(ListedMember, proto::UptakeResponse)> {
+    pub async fn adoption(
+        &self,
+        request: &proto::UptakeRequest,
+    ) -> Vec<(ListedMember, proto::UptakeResponse)> {
         let within = self.state.peers.detector.large_call_timeout();
         let responses = self.ask_every_member(within, |_, client| async move {
             match client {
-                _ if uptake_is_lost() => Err(Status::unavailable("the call is lost")),
+                _ if adoption_call_is_lost() => Err(Status::unavailable("the call is lost")),
                 Some(mut client) => Ok(client.uptake(request.clone()).await?.into_inner()),
-                None => Ok(self.state.daemon.uptake(request.clone()).await),
+                None => Ok(self.state.daemon.adoption(request.clone()).await),
             }
         });
         responses.await.into_iter().map(|(listed, response)| (listed, response.unwrap_or_default())).collect()
@@ -156,9 +159,9 @@ impl Handle {
         Box::pin(FuturesUnordered::from_iter(calls))
     }
 
-    /// Sets the handler of [`Self::uptake`], once. It must do its work off Raft's thread.
-    pub fn on_uptake(&self, handler: UptakeHandler) {
-        let _ = self.state.daemon.on_uptake.set(handler);
+    /// Sets the handler of [`Self::adoption`], once. It must do its work off Raft's thread.
+    pub fn on_adoption(&self, handler: AdoptionHandler) {
+        let _ = self.state.daemon.on_adoption.set(handler);
     }
 
     /// Tells the other members which requests this node sampled. A member that misses it samples a few more.

@@ -45,7 +45,7 @@ pub(crate) fn crash_point(
 }
 
 /// A fault of the simulation: no member answers `Uptake`. Without that feature it has no effect.
-pub static LOSE_UPTAKE: AtomicBool = AtomicBool::new(false);
+pub static LOSE_ADOPTION_CALLS: AtomicBool = AtomicBool::new(false);
 
 #[cfg(feature = "simulation")]
 const VARIABLE: &str = "MERIDIAN_PLANTED";
@@ -61,6 +61,6 @@ pub const fn planted(_bug: &str) -> bool {
     false
 }
 
-pub fn uptake_is_lost() -> bool {
-    cfg!(feature = "simulation") && LOSE_UPTAKE.load(Ordering::Relaxed)
+pub fn adoption_call_is_lost() -> bool {
+    cfg!(feature = "simulation") && LOSE_ADOPTION_CALLS.load(Ordering::Relaxed)
 }

@@ -139,7 +139,7 @@ impl Plan {
     }
 
     /// Whether all `Uptake` calls are lost.
-    pub(crate) fn loses_uptake(&self) -> bool {
+    pub(crate) fn loses_adoption_calls(&self) -> bool {
         self.seed % 8 == 3
     }
 

@@ -108,7 +108,7 @@ fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     let trace = Trace::new(args.trace.as_deref()).context("cannot write the trace")?;
     let history = History::new(Recording::default(), trace);
     let workload = Workload::new(plan.clone(), history.clone());
-    failpoint::LOSE_UPTAKE.store(plan.loses_uptake(), Ordering::Relaxed);
+    failpoint::LOSE_ADOPTION_CALLS.store(plan.loses_adoption_calls(), Ordering::Relaxed);
     let mut sim = network(&plan);
     for node in 0..plan.nodes() {
         let file = nodes::configure(&plan, node)?;

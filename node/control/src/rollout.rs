@@ -23,8 +23,8 @@ use meridian_model::state::Directory;
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::raft::UptakeRequest;
 use meridian_replication::Handle;
+use meridian_serve::adoption;
 use meridian_serve::observability::diagnosis::Subject;
-use meridian_serve::uptake;
 
 mod controller;
 #[cfg(test)]
@@ -62,7 +62,7 @@ pub(crate) async fn diagnoses(
         return Vec::new();
     };
     let long = survey.holds.iter().filter(|hold| hold.held_ms >= LONG_HOLD_MS).filter_map(|hold| {
-        let (at, time) = (uptake::parse(&hold.environment)?, duration_text(hold.held_ms / 1_000));
+        let (at, time) = (adoption::parse(&hold.environment)?, duration_text(hold.held_ms / 1_000));
         let seen =
             format!("the rollout of {at} version {} has been held for {time}: {}", hold.version, hold.reason);
         let advice = format!(

@@ -18,6 +18,7 @@ use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use tokio_util::sync::CancellationToken;
 
+use crate::adoption::AdoptionTracker;
 use crate::capacity::{CapacityPool, Claim, Client, Crowded};
 use crate::claimant::Claimant;
 use crate::events::batch::{BatchError, parts};
@@ -26,7 +27,6 @@ use crate::events::relay::Relays;
 use crate::events::upstream::{self, Upstream};
 use crate::events::{Events, Received, Sender};
 use crate::render::coding::Coding;
-use crate::uptake::Uptake;
 use crate::workers::{Turn, Workers};
 
 /// Each lane's capacity for bodies that arrive or wait to be parsed. It fits thousands of usual batches, and at least seven
@@ -48,7 +48,7 @@ pub struct Intake {
     servers: Lane,
     client_side: Lane,
     pub(crate) events: Events,
-    uptake: Arc<Uptake>,
+    adoption: Arc<AdoptionTracker>,
     /// Set before the listeners start.
     pub outboxes: OnceLock<Outboxes>,
     /// Set if a relay to Unleash is configured.
@@ -147,12 +147,12 @@ impl Outboxes {
 }
 
 impl Intake {
-    pub fn new(events: Events, uptake: Arc<Uptake>, upstream: Option<Upstream>) -> Self {
+    pub fn new(events: Events, adoption: Arc<AdoptionTracker>, upstream: Option<Upstream>) -> Self {
         Self {
             servers: Lane::new(Sender::Server),
             client_side: Lane::new(Sender::ClientSide),
             events,
-            uptake,
+            adoption,
             outboxes: OnceLock::new(),
             relays: OnceLock::new(),
             upstream,
@@ -226,7 +226,7 @@ impl Intake {
         let Upload { body, coding, session_id, sender, is_counted, claim } = upload;
         let turn = self.turn(&at.project, sender, &claim).await?;
         let events = self.events.clone();
-        let uptake = self.uptake.clone();
+        let adoption = self.adoption.clone();
         let read = turn.run(move || {
             // Held here, because the work continues if the client disconnects.
             let _claim = claim;
@@ -242,7 +242,7 @@ impl Intake {
                 }
                 // Anyone with a public key could otherwise keep a flag in use, or revert a rollout.
                 if !is_counted && sender == Sender::Server {
-                    uptake.names.received(&at.to_string(), batch, instance);
+                    adoption.names.received(&at.to_string(), batch, instance);
                 }
                 Ok::<_, IntakeError>(())
             })?;

@@ -12,7 +12,7 @@
 //! | [`fullness`] | one metric for the nearest limit |
 //! | [`reads`] | access, consistency and streams, for all protocols |
 //! | `intake` | batches of SDK events, from their arrival to their counts |
-//! | `uptake` | what the clients of this node do with each version |
+//! | `adoption` | what the clients of this node do with each version |
 //! | [`events`] | SDK events and the activity of projects |
 //! | [`admission`] | load shedding, quotas and the byte budget |
 //! | [`traffic`] | the heaviest and the refused clients of the last seconds |
@@ -37,6 +37,7 @@
 #![forbid(unsafe_code)]
 
 pub mod admission;
+pub mod adoption;
 pub mod auth;
 pub mod capacity;
 mod claimant;
@@ -61,7 +62,6 @@ pub mod reviews;
 pub mod shares;
 pub mod tls;
 pub mod traffic;
-pub mod uptake;
 mod when_woken;
 mod workers;
 

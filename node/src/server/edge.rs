@@ -10,10 +10,10 @@ use futures::FutureExt as _;
 use meridian_control::http::console;
 use meridian_ctl::{Connection, Reloaded, TlsFiles};
 use meridian_replication::platform;
+use meridian_serve::adoption::RegistryFile;
 use meridian_serve::config::edge::UpstreamFiles;
 use meridian_serve::config::{Config, Edge};
 use meridian_serve::grpc;
-use meridian_serve::uptake::RegistryFile;
 use tokio::sync::Notify;
 use tokio::time::timeout;
 
@@ -114,8 +114,12 @@ pub(super) async fn run_with(
     // An agent saves no client registry, because its applications usually restart with it.
     if let Follower::Edge = follower {
         let has_run_before = access.replica.catalog().view().revision > 0;
-        let registry_file = RegistryFile::open(&config.data_dir, has_run_before, &access.uptake).await?;
-        tasks.spawn("roster", Policy::Dispensable, registry_file.close_on(access.uptake.signed_off.clone()));
+        let registry_file = RegistryFile::open(&config.data_dir, has_run_before, &access.adoption).await?;
+        tasks.spawn(
+            "roster",
+            Policy::Dispensable,
+            registry_file.close_on(access.adoption.signed_off.clone()),
+        );
     }
     let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
     frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;
@@ -126,7 +130,7 @@ pub(super) async fn run_with(
         let loading = connection.keep_loaded(client, move |reloaded| note_reloaded(&reloaded, &new_token));
         tasks.spawn("credentials", Policy::Dispensable, unless_stopping(stopping.clone(), loading.map(Err)));
     }
-    tasks.spawn("follower", Policy::Essential, sync.run(access.uptake.clients.clone(), stopping.clone()));
+    tasks.spawn("follower", Policy::Essential, sync.run(access.adoption.clients.clone(), stopping.clone()));
     let awaited = replica.clone();
     let proving = async move { replica.keep_proving().await };
     let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));

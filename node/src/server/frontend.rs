@@ -10,6 +10,7 @@ use meridian_control::rollout;
 use meridian_control::writes::Writes;
 use meridian_replication::platform;
 use meridian_serve::admission::{self, Admission, quotas};
+use meridian_serve::adoption::AdoptionTracker;
 use meridian_serve::auth::{Auth, Denials};
 use meridian_serve::config::{Config, IpFilter};
 use meridian_serve::derived::Derived;
@@ -205,7 +206,7 @@ impl Frontend {
             Backend::Edge(_, upstream) => (auth, Some(Upstream::of_edge(upstream.clone()))),
         };
         let events = Events::new(replica.node_id(), self.event_metrics.clone());
-        let uptake = Uptake::new(replica.catalog().clone(), self.admission.traffic().clone());
+        let adoption = AdoptionTracker::new(replica.catalog().clone(), self.admission.traffic().clone());
         Arc::new(Access {
             auth,
             health: self.health.clone(),
@@ -216,14 +217,14 @@ impl Frontend {
             ),
             stamper,
             admission: self.admission.clone(),
-            intake: Intake::new(events.clone(), uptake.clone(), upstream),
+            intake: Intake::new(events.clone(), adoption.clone(), upstream),
             events,
             objects: self.objects.clone(),
             payloads: Payloads::new(replica.clone(), self.objects.clone(), self.payload_metrics.clone()),
             renderings: self.renderings.clone(),
             streams: self.streams.clone(),
             requests: self.requests.clone(),
-            uptake,
+            adoption,
             agents: Agents::default(),
             evaluations: Evaluations::new(&self.derived, self.evaluation_metrics.clone()),
             reviews: Reviews::new(&self.derived, &config.countries),
@@ -325,27 +326,31 @@ impl Frontend {
     /// A member answers the leader's controller and may become it. An edge or an agent reports to its
     /// upstream, and takes no writes.
     fn start_rollouts(&self, state: Backend, access: &Arc<Access>, tasks: &Supervisor) -> Option<Writes> {
-        let (uptake, stopping) = (access.uptake.clone(), tasks.stopping().clone());
-        tasks.spawn("uptake-sweep", Policy::Dispensable, uptake.clone().sweep(stopping.clone()));
+        let (adoption, stopping) = (access.adoption.clone(), tasks.stopping().clone());
+        tasks.spawn("uptake-sweep", Policy::Dispensable, adoption.clone().sweep(stopping.clone()));
         match state {
             Backend::Member(handle) => {
-                uptake.clone().respond_to_peers(&handle);
+                adoption.clone().respond_to_peers(&handle);
                 let (objects, metrics) = (access.objects.clone(), self.rollout_metrics.clone());
                 let writes = Writes::new(handle.clone(), access.clone());
                 let controller =
-                    rollout::Controller { handle, writes: writes.clone(), uptake, objects, metrics };
+                    rollout::Controller { handle, writes: writes.clone(), adoption, objects, metrics };
                 tasks.spawn("rollouts", Policy::Dispensable, controller.run(stopping));
                 Some(writes)
             }
             Backend::Edge(_, upstream) => {
-                let reports =
-                    uptake.report_to(upstream, access.replica.clone(), access.stamper.freshness(), stopping);
+                let reports = adoption.report_to(
+                    upstream,
+                    access.replica.clone(),
+                    access.stamper.freshness(),
+                    stopping,
+                );
                 tasks.spawn("uptake", Policy::Dispensable, reports);
                 None
             }
             Backend::Agent(_, upstream) => {
                 // Without its reports, the guards would count clients that have ended.
-                tasks.spawn("uptake", Policy::Essential, uptake.report_clients_to(upstream, stopping));
+                tasks.spawn("uptake", Policy::Essential, adoption.report_clients_to(upstream, stopping));
                 None
             }
         }

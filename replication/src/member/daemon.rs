@@ -12,7 +12,7 @@ use super::NodeStatus;
 pub(crate) type ActivityHandler =
     Box<dyn Fn(proto::ActivityRequest) -> BoxFuture<'static, proto::ActivityResponse> + Send + Sync>;
 
-pub(crate) type UptakeHandler =
+pub(crate) type AdoptionHandler =
     Box<dyn Fn(proto::UptakeRequest) -> BoxFuture<'static, proto::UptakeResponse> + Send + Sync>;
 
 pub(crate) type SampledHandler = Box<dyn Fn(proto::SampledRequest) + Send + Sync>;
@@ -24,7 +24,7 @@ pub(crate) struct Daemon {
     pub(crate) status: Mutex<NodeStatus>,
     pub(crate) service_levels: Mutex<proto::ServiceLevelsResponse>,
     pub(crate) on_activity: OnceLock<ActivityHandler>,
-    pub(crate) on_uptake: OnceLock<UptakeHandler>,
+    pub(crate) on_adoption: OnceLock<AdoptionHandler>,
     pub(crate) on_sampled: OnceLock<SampledHandler>,
 }
 
@@ -34,8 +34,8 @@ impl Daemon {
         Self { status: Mutex::new(status), ..Self::default() }
     }
 
-    pub(crate) async fn uptake(&self, request: proto::UptakeRequest) -> proto::UptakeResponse {
-        match self.on_uptake.get() {
+    pub(crate) async fn adoption(&self, request: proto::UptakeRequest) -> proto::UptakeResponse {
+        match self.on_adoption.get() {
             Some(handler) => handler(request).await,
             None => proto::UptakeResponse::default(),
         }

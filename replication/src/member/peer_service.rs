@@ -334,7 +334,7 @@ impl PeerService for Service {
 
     async fn uptake(&self, request: Request<proto::UptakeRequest>) -> RpcResult<proto::UptakeResponse> {
         self.check_raft_caller(&request)?;
-        Ok(Response::new(self.state.daemon.uptake(request.into_inner()).await))
+        Ok(Response::new(self.state.daemon.adoption(request.into_inner()).await))
     }
 
     async fn sampled(&self, request: Request<proto::SampledRequest>) -> RpcResult<proto::SampledResponse> {

@@ -14,7 +14,7 @@ use anyhow::{Context as _, ensure};
 use meridian_model::audit::{DONE, Record, action};
 use meridian_model::rollout::RolloutState;
 use meridian_model::{EnvironmentRef, Name};
-use meridian_replication::failpoint::uptake_is_lost;
+use meridian_replication::failpoint::adoption_call_is_lost;
 use meridian_replication::reads::catalog::View;
 use meridian_replication::simulation::Seen;
 
@@ -75,7 +75,7 @@ impl Rollouts {
     fn follow(&mut self, record: Record, now: Duration, ticks: u64) -> anyhow::Result<()> {
         let is_baked = record.action == action::ADVANCE_ROLLOUT && record.actor == CONTROLLER;
         ensure!(
-            !(is_baked && uptake_is_lost()),
+            !(is_baked && adoption_call_is_lost()),
             "the controller proposed an advance, and no node has answered it"
         );
         if record.outcome != DONE {

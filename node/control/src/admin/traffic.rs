@@ -6,8 +6,8 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyId, Name};
 use meridian_proto::admin_v2::{Traffic, TrafficSource};
 use meridian_proto::relay::{KeyTraffic, RequestCounts};
+use meridian_serve::adoption::parse;
 use meridian_serve::now_ms;
-use meridian_serve::uptake::parse;
 
 use super::caller::Caller;
 use crate::rollout::Survey;

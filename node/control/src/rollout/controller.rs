@@ -19,10 +19,10 @@ use meridian_proto::admin::ServiceLevel;
 use meridian_proto::raft::uptake_request::Names;
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
 use meridian_replication::Handle;
+use meridian_serve::adoption::{self, AdoptionTracker, Baselines};
 use meridian_serve::millis;
 use meridian_serve::objects::{self, Objects};
 use meridian_serve::observability::slo;
-use meridian_serve::uptake::{self, Baselines, Uptake};
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 use uuid::Uuid;
@@ -62,7 +62,7 @@ const INDEX_BUDGET: Duration = Duration::from_millis(500);
 pub struct Controller {
     pub handle: Handle,
     pub writes: Writes,
-    pub uptake: Arc<Uptake>,
+    pub adoption: Arc<AdoptionTracker>,
     pub objects: Objects,
     pub metrics: Metrics,
 }
@@ -116,8 +116,8 @@ impl Controller {
                     Vec::new()
                 };
                 self.metrics.set_holds(&holds);
-                self.metrics.rejecting_clients.set(self.uptake.rejecting_clients().cast_signed());
-                *self.uptake.holds.lock() = holds;
+                self.metrics.rejecting_clients.set(self.adoption.rejecting_clients().cast_signed());
+                *self.adoption.holds.lock() = holds;
             }
         };
         // Queues have a loop of their own, so that checking one delays no revert.
@@ -148,7 +148,7 @@ impl Controller {
         memory.mark_outages(&mut survey);
         request.kept.into_iter().for_each(|counts| survey.kept.merge(counts));
         survey.kept.retain(|at, version| {
-            let rollout = uptake::parse(at).and_then(|at| directory.running_rollout(&at));
+            let rollout = adoption::parse(at).and_then(|at| directory.running_rollout(&at));
             rollout.is_some_and(|rollout| rollout.version == version)
         });
         for (at, rollout) in directory.running_rollouts() {

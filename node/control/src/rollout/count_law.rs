@@ -6,7 +6,7 @@
 
 use std::sync::atomic::Ordering::Relaxed;
 
-use meridian_serve::uptake::MISSING_MS;
+use meridian_serve::adoption::MISSING_MS;
 
 use super::ended_keys::LOST_KEYS_MS;
 

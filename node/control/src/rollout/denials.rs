@@ -12,8 +12,8 @@ use meridian_proto::admin::Diagnosis;
 use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::denial::Asker;
 use meridian_proto::relay::{Absence, Denial, VersionUptake};
+use meridian_serve::adoption::{MISSING_MS, Missing, REFUSED_MS, SKEW_MS, address_hash, covers};
 use meridian_serve::observability::diagnosis::Subject;
-use meridian_serve::uptake::{MISSING_MS, Missing, REFUSED_MS, SKEW_MS, address_hash, covers};
 
 use super::ended_keys::{KeyState, KeyStates};
 use super::survey::{Node, Survey};

@@ -10,8 +10,8 @@ use meridian_model::{EnvironmentRef, Name, Version};
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::admin_v2::ProgressAdditions;
 use meridian_proto::relay::{Rejection, Roster, VersionUptake};
+use meridian_serve::adoption::{self, Missing};
 use meridian_serve::observability::diagnosis::Subject;
-use meridian_serve::uptake::{self, Missing};
 
 use super::denials::{Denied, causes};
 use super::rule::are_too_many;
@@ -83,7 +83,7 @@ impl Survey {
         for rejection in
             self.nodes.iter().filter(|node| node.silent_ms.is_none()).flat_map(|node| &node.rejections)
         {
-            let at = uptake::parse(&rejection.environment)
+            let at = adoption::parse(&rejection.environment)
                 .filter(|at| self.directory.head(at) == rejection.version);
             let Some(at) = at else { continue };
             let sum = sums.entry(at).or_insert_with(|| Rejection { clients: 0, ..rejection.clone() });

@@ -6,7 +6,7 @@ use meridian_model::rollout::{Rollout, Signal};
 use meridian_model::{EnvironmentRef, KeyId, Name};
 use meridian_proto::raft::KeptCounts;
 use meridian_proto::relay::{Baseline, KeyCounts, TrialCounts};
-use meridian_serve::uptake::{WINDOW_MS, WINDOWS};
+use meridian_serve::adoption::{WINDOW_MS, WINDOWS};
 
 use super::rule::{Controls, Counts, Verdict, judge_lives, judge_reports};
 use super::survey::{Node, Survey};

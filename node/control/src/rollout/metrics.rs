@@ -6,8 +6,8 @@ use meridian_model::audit::{DONE, action};
 use meridian_model::rollout::{RolloutState, Signal};
 use meridian_model::state::Directory;
 use meridian_proto::raft::RolloutHold;
+use meridian_serve::adoption;
 use meridian_serve::observability::metrics::show;
-use meridian_serve::uptake;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
 use prometheus_client::metrics::gauge::Gauge;
@@ -78,7 +78,7 @@ impl Metrics {
             if record.action == action::PUBLISH_NOW {
                 self.bypassed.inc();
             } else if let Some((_, state)) = ENDS.into_iter().find(|(action, _)| *action == record.action) {
-                let ended = uptake::parse(&record.subject).zip(record.before_version);
+                let ended = adoption::parse(&record.subject).zip(record.before_version);
                 let signal = ended.and_then(|(at, version)| directory.rollout_of(&at, version)?.signal);
                 self.ended.get_or_create(&labels(state, signal)).inc();
             }

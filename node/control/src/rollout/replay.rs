@@ -14,7 +14,7 @@ use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::relay::{NodeUptake, VersionUptake};
-use meridian_serve::uptake::{
+use meridian_serve::adoption::{
     self, Baselines, ClientId, Clients, Counted, Delivery, Exposed, Holds, Poll, Report, TrackedStream,
 };
 
@@ -60,8 +60,8 @@ impl World {
     fn new(fleet: &Fleet) -> Self {
         let mut world = Self {
             now_ms: Arc::default(),
-            shop: uptake::parse("shop/live").unwrap(),
-            blog: uptake::parse("blog/live").unwrap(),
+            shop: adoption::parse("shop/live").unwrap(),
+            blog: adoption::parse("blog/live").unwrap(),
             nodes: Vec::new(),
             streams: BTreeMap::new(),
             poller: fleet.poller,

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use meridian_model::Version;
 use meridian_proto::relay::absence::Cause;
-use meridian_serve::uptake::{self, MISSING_MS, covers, roll_call};
+use meridian_serve::adoption::{self, MISSING_MS, covers, roll_call};
 
 use super::denials::{Denied, further_missing, still_denied};
 use super::ended_keys::{KeyStates, forget_departed};
@@ -57,10 +57,10 @@ impl Survey {
             for (question, counts) in &mut edge.versions {
                 // This node may lag behind the edge's upstream.
                 let served = members.iter().filter_map(|member| Some(member.versions.get(question)?.serves));
-                let head = uptake::parse(&question.0).map_or(0, |at| self.directory.head(&at));
+                let head = adoption::parse(&question.0).map_or(0, |at| self.directory.head(&at));
                 if counts.serves > served.fold(head, Version::max) {
                     edge.is_ahead = true;
-                    uptake::discount(counts);
+                    adoption::discount(counts);
                 }
             }
         }

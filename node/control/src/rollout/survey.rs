@@ -16,7 +16,7 @@ use meridian_proto::relay::{
     UptakeQuestion, VersionUptake,
 };
 use meridian_replication::Handle;
-use meridian_serve::uptake::{
+use meridian_serve::adoption::{
     Baselines, EDGE_LIFETIME_MS, MISSING_MS, Missing, UNKNOWN_VERSION, covers, forget_replaced,
 };
 use meridian_serve::{millis, now_ms};
@@ -204,7 +204,7 @@ impl Survey {
     }
 
     pub(super) async fn ask(handle: &Handle, request: &UptakeRequest) -> Self {
-        let responses = handle.uptake(request).await;
+        let responses = handle.adoption(request).await;
         let mut survey = Self { directory: handle.catalog().view().directory.clone(), ..Self::default() };
         let mut edges = Vec::new();
         for (listed, response) in responses {

@@ -5,7 +5,7 @@
 use meridian_api::released_texts::would_only_hold;
 use meridian_model::EnvironmentRef;
 use meridian_model::rollout::{GuardMode, Rollout, Signal, duration_text};
-use meridian_serve::uptake::{SUDDEN_MS, WINDOW_MS};
+use meridian_serve::adoption::{SUDDEN_MS, WINDOW_MS};
 
 use super::groups::{Group, proof_ms};
 use super::rule::{Counts, Doubt, Verdict};

@@ -37,7 +37,7 @@ mod tests {
     use crate::writes::{Conflict, WriteError};
 
     fn running(fact: &str) -> WriteError {
-        let at = meridian_serve::uptake::parse("shop/live").expect("it names an environment");
+        let at = meridian_serve::adoption::parse("shop/live").expect("it names an environment");
         WriteError::RolloutRunning { at, fact: fact.to_owned(), step: None }
     }
 

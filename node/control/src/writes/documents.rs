@@ -86,7 +86,8 @@ impl<'a> Documents<'a> {
     /// Those of these objects for which Statsig SDKs asked in the last day. Silent nodes are skipped.
     pub(super) async fn names_in_use(&self, ids: Vec<String>) -> Vec<String> {
         let names = vec![Names { environment: self.write.at.to_string(), ids }];
-        let responses = self.shared.handle.uptake(&UptakeRequest { names, ..UptakeRequest::default() }).await;
+        let responses =
+            self.shared.handle.adoption(&UptakeRequest { names, ..UptakeRequest::default() }).await;
         let used = responses.into_iter().flat_map(|(_, response)| response.names).map(|used| used.id);
         BTreeSet::from_iter(used).into_iter().collect()
     }

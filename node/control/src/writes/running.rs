@@ -17,7 +17,7 @@ pub(super) fn explain(shared: &Shared, at: &EnvironmentRef, error: WriteError) -
     };
     let author = directory.release(at, version).map(|release| format!(" by {}", release.author));
     let held = (&at.to_string(), version, rollout.stage());
-    let holds = shared.access.uptake.holds.lock();
+    let holds = shared.access.adoption.holds.lock();
     let hold = holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held);
     let progress = progress(rollout, hold.map(|hold| hold.reason.as_str()), directory.ticks());
     let step = match rollout.state == RolloutState::Paused {

@@ -34,6 +34,7 @@ use super::{
     decode, edge,
 };
 use crate::admission::BytePermit;
+use crate::adoption::ClientId;
 use crate::auth::{self, Holder};
 use crate::events::Sender;
 use crate::events::batch::{BATCH_BYTES, BatchError};
@@ -45,7 +46,6 @@ use crate::reads::consistency::Consistency;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
-use crate::uptake::ClientId;
 
 pub(super) const SERVICE: SdkService = SdkService {
     name: agent_service_server::SERVICE_NAME,

@@ -25,6 +25,7 @@ use super::{
     watch, wire,
 };
 use crate::admission::{BytePermit, Sender};
+use crate::adoption::Holds;
 use crate::auth;
 use crate::reads::access::Access;
 use crate::reads::consistency::{Consistency, Stamp};
@@ -34,7 +35,6 @@ use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Position, Step};
 use crate::render::coding::Coding;
 use crate::render::streamed::Streamed;
-use crate::uptake::Holds;
 
 pub(super) const SERVICE: SdkService = SdkService {
     name: config_service_server::SERVICE_NAME,

@@ -102,7 +102,7 @@ impl RelayService for EdgeService {
         let (_, extensions, report) = request.into_parts();
         let scope = &authorize(&self.access, &extensions)?.token().projects;
         let address = auth::origin(&extensions).map(|at| at.ip().to_string()).unwrap_or_default();
-        Ok(Response::new(self.access.uptake.edge_reported(report, &address, scope)))
+        Ok(Response::new(self.access.adoption.edge_reported(report, &address, scope)))
     }
 
     async fn pass_events(

@@ -7,11 +7,11 @@ use tonic::Status;
 
 use super::call::client_timeout;
 use super::{Caller, FrameStream, GrpcFrame, SharedFields, encoding};
+use crate::adoption::ClientId;
 use crate::reads::access::{Access, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::visible::Visible;
 use crate::reads::watch::{self, Feed, Update, Watch};
-use crate::uptake::ClientId;
 
 /// Streams a feed. The stream ends only with an error, never with OK.
 pub(crate) async fn follow<F: Feed<Document = SharedFields, Error = Status, Message: Message + PartialEq>>(

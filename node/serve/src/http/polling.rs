@@ -12,13 +12,13 @@ use meridian_replication::reads::catalog::Served;
 use super::heads::Head;
 use super::{Call, Refusal};
 use crate::admission::MeteredBody;
+use crate::adoption::Holds;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
 use crate::reads::counting::Poller;
 use crate::reads::payloads::Held;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
-use crate::uptake::Holds;
 
 pub(crate) trait PollRequest: Sync {
     /// The only format that the protocol carries. `None` if it carries any.

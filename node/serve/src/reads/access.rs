@@ -10,6 +10,7 @@ use meridian_ratelimit::request::Purpose;
 use meridian_replication::Replica;
 
 use crate::admission::{Admission, Entry, Verdict, sender};
+use crate::adoption::AdoptionTracker;
 use crate::auth::{Auth, Holder, Reason};
 use crate::claimant::Claimant;
 use crate::events::{Events, Sender};
@@ -25,7 +26,6 @@ use crate::reads::streams::{StreamPermit, Streams};
 use crate::reads::visible::Visible;
 use crate::render::cache::Renderings;
 use crate::reviews::Reviews;
-use crate::uptake::Uptake;
 
 /// Everything that a read needs. All listeners share one.
 pub struct Access {
@@ -41,7 +41,7 @@ pub struct Access {
     pub payloads: Payloads,
     pub streams: Arc<Streams>,
     pub requests: Requests,
-    pub uptake: Arc<Uptake>,
+    pub adoption: Arc<AdoptionTracker>,
     pub agents: Agents,
     pub intake: Intake,
     pub evaluations: Evaluations,

@@ -15,8 +15,8 @@ use tokio::sync::watch;
 use super::access::{Access, Reader};
 use super::counting::delivery;
 use super::visible::Visible;
+use crate::adoption::{Permit, TrackedAgent};
 use crate::listener;
-use crate::uptake::{Permit, TrackedAgent};
 
 /// The key is part of it, so that the holder of another key cannot speak for an agent.
 type AgentId = (KeyHash, u64);
@@ -104,7 +104,7 @@ impl Agent {
         if let Some(tracked) = &mut *tracked {
             tracked.opened_stream();
         } else if let Some(counted) = reader.counted(&access.replica.catalog().view().directory) {
-            let agent = tracked.insert(TrackedAgent::new(&access.uptake.clients, counted, name, address));
+            let agent = tracked.insert(TrackedAgent::new(&access.adoption.clients, counted, name, address));
             agent.is_cross_region = reader.home.is_some();
         }
     }

@@ -15,8 +15,8 @@ use super::access::{Access, Reader};
 use super::payloads::Held;
 use super::rare_header::rare_header;
 use super::visible::Visible;
+use crate::adoption::{Counted, Delivery, Holds, Poll, SESSION_IDS, UNKNOWN_VERSION, stable_hash};
 use crate::auth::Holder;
-use crate::uptake::{Counted, Delivery, Holds, Poll, SESSION_IDS, UNKNOWN_VERSION, stable_hash};
 
 impl Reader {
     fn key_id(&self) -> Option<u64> {
@@ -61,7 +61,7 @@ impl Access {
         let version = counted_version(visible, &served.release, held, format);
         let is_cross_region = reader.home.is_some();
         let poll = Poll { session, has_session_id: id.is_some(), holds, address, is_cross_region, version };
-        self.uptake.clients.poll(
+        self.adoption.clients.poll(
             &reader.environment,
             key,
             || reader.counted(visible.directory()),
@@ -87,7 +87,7 @@ impl Access {
             rejects_old_too: headers.contains_key(OLD_TOO_METADATA),
             has_recovered: headers.contains_key(RECOVERED_METADATA),
         };
-        self.uptake.deliver_report(&self.replica, &reader.environment.project, report).await
+        self.adoption.deliver_report(&self.replica, &reader.environment.project, report).await
     }
 }
 

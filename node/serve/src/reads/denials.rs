@@ -9,7 +9,7 @@ use meridian_proto::SIGN_IN_PREFIX;
 use meridian_proto::relay::denial::Asker;
 
 use super::access::Access;
-use crate::uptake::{ClientId, Counted, DeniedClient};
+use crate::adoption::{ClientId, Counted, DeniedClient};
 
 /// How the credentials of pages and operators begin. Their clients never count.
 const UNCOUNTED_PREFIXES: [&str; 5] = ["public-", "client-", "op-", "operator-", SIGN_IN_PREFIX];
@@ -52,6 +52,6 @@ impl Access {
             asker: key.asker,
         };
         let known = key.at.as_ref().map(|at| Counted { at, id: key.id, is_canary: key.is_canary });
-        self.uptake.clients.denied(client, known);
+        self.adoption.clients.denied(client, known);
     }
 }

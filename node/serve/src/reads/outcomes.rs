@@ -7,8 +7,8 @@ use meridian_ratelimit::request::Purpose;
 use meridian_ratelimit::{Demand, LimitError};
 
 use super::access::{Access, Reader};
+use crate::adoption::Refused;
 use crate::traffic::Client;
-use crate::uptake::Refused;
 
 impl Access {
     /// Only a read brings a version, and an upload is not among the reads of the service levels.
@@ -26,10 +26,10 @@ impl Access {
             Err(why) => self.admission.traffic().refused(client, why),
         }
         match (result, purpose) {
-            (Ok(()), Purpose::Read) => self.uptake.admitted(client),
+            (Ok(()), Purpose::Read) => self.adoption.admitted(client),
             (Err(why), Purpose::Read) => {
                 self.count_failed_read(reader, why);
-                self.uptake.refused(client, Refused::Request);
+                self.adoption.refused(client, Refused::Request);
             }
             (Err(why), Purpose::IdList) => self.count_failed_read(reader, why),
             (Ok(()), Purpose::IdList) | (_, Purpose::Other) => {}
@@ -40,7 +40,7 @@ impl Access {
         let client = client(reader, from);
         self.admission.traffic().refused_stream(client, why);
         self.count_failed_read(reader, why);
-        self.uptake.refused(client, Refused::Stream);
+        self.adoption.refused(client, Refused::Stream);
     }
 
     /// The refusal of a heavy client is not a failure of the service.

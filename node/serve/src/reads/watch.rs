@@ -21,6 +21,7 @@ use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::BytePermit;
+use crate::adoption::{ClientId, Renewer, TrackedStream, renewal_margin};
 use crate::listener;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
@@ -30,7 +31,6 @@ use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::render::coding::Coding;
 use crate::render::streamed::Streamed;
-use crate::uptake::{ClientId, Renewer, TrackedStream, renewal_margin};
 use crate::when_woken::WhenWoken;
 
 /// The lowest staleness limit of a stream, because the node confirms its freshness about twice a second.
@@ -234,7 +234,7 @@ impl<F: Feed> Watch<F> {
     /// Counts this stream for rollouts.
     pub(crate) fn tracked(mut self, from: Option<SocketAddr>, client: ClientId) -> Self {
         let view = self.access.replica.catalog().view();
-        let (reader, clients) = (&self.reader, &self.access.uptake.clients);
+        let (reader, clients) = (&self.reader, &self.access.adoption.clients);
         let Some(key) = reader.counted(&view.directory) else { return self };
         let address = from.map(|from| from.ip());
         self.renewal = address.zip(client.timeout).map(|(address, timeout)| {
@@ -253,7 +253,7 @@ impl<F: Feed> Watch<F> {
     fn offer_renewal(&mut self) {
         if let (Some(renewal), Some(tracked)) = (self.renewal.take(), &self.tracked) {
             let time_left = renewal.deadline.saturating_duration_since(Instant::now());
-            self.access.uptake.clients.offer_renewal(renewal.renewer, tracked.clone(), time_left);
+            self.access.adoption.clients.offer_renewal(renewal.renewer, tracked.clone(), time_left);
         }
     }
 

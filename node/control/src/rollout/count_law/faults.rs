@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering::Relaxed;
 
 use meridian_model::Version;
-use meridian_serve::uptake::SavedRegistries;
+use meridian_serve::adoption::SavedRegistries;
 
 use super::bugs::Bug;
 use super::fleet::{Client, Connection, EDGE, Fault, Kind, NODES, POLL_INTERVAL_S, Tracked, World};

@@ -7,7 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use fastrand::Rng;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::relay::denial::Asker;
-use meridian_serve::uptake::{
+use meridian_serve::adoption::{
     self, ClientId, Clients, Counted, Delivery, DeniedClient, Holds, Poll, REFUSED_MS, Refused, Report,
     SavedRegistries, TrackedAgent, TrackedStream, UNKNOWN_VERSION,
 };
@@ -146,7 +146,7 @@ pub(super) struct World {
 
 impl World {
     pub(super) fn new(seed: u64, bug: Option<Bug>) -> Self {
-        let at = uptake::parse("shop/live").unwrap();
+        let at = adoption::parse("shop/live").unwrap();
         let (now_s, servers, clients, connections, kept) = Default::default();
         let mut world = Self {
             random: Rng::with_seed(seed),
@@ -157,7 +157,7 @@ impl World {
             unwanted: Vec::new(),
             given_up_at_s: 0,
             at,
-            former: uptake::parse("shop/old").unwrap(),
+            former: adoption::parse("shop/old").unwrap(),
             version: 1,
             cut_off: None,
             servers,

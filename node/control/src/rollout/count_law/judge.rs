@@ -4,7 +4,7 @@ use std::sync::atomic::Ordering::Relaxed;
 
 use meridian_api::views::ClientCount;
 use meridian_proto::relay::{NodeUptake, UptakeQuestion, VersionUptake};
-use meridian_serve::uptake::MISSING_MS;
+use meridian_serve::adoption::MISSING_MS;
 
 use super::bugs::Bug;
 use super::fleet::{Client, EDGE, Fault, Kind, NODES, World};

@@ -106,7 +106,7 @@ impl Case {
     fn round(&mut self, after_ms: u64) -> String {
         self.now_ms += after_ms;
         let Self { rollout, survey, levels, seen, now_ms } = self;
-        let (at, ticks) = (&meridian_serve::uptake::parse(SHOP).unwrap(), rollout.bake_s() + 1);
+        let (at, ticks) = (&meridian_serve::adoption::parse(SHOP).unwrap(), rollout.bake_s() + 1);
         survey.keep(at, rollout, ticks);
         match (Evidence { at, rollout, ticks, survey, levels }).judge(seen, *now_ms) {
             Decision::Propose(Step::Baked { stage: 1 }, result) => format!("advance {result}"),
@@ -271,7 +271,7 @@ fn laggards_of_reverted_rollout_are_those_of_its_stages() {
     case.rollout.state = RolloutState::Reverted;
     case.counts(1).laggards = vec![LaggingClient { address: "10.0.0.7".into(), ..Default::default() }];
     let progress =
-        case.survey.progress(&meridian_serve::uptake::parse(SHOP).unwrap(), 42, Some(&case.rollout));
+        case.survey.progress(&meridian_serve::adoption::parse(SHOP).unwrap(), 42, Some(&case.rollout));
     assert_eq!(Vec::from_iter(progress.laggards.iter().map(|it| &it.name)), ["10.0.0.7"]);
 }
 
@@ -292,11 +292,11 @@ fn silent_node_is_a_laggard_and_holds_only_the_wait_for_all_clients_for_a_time()
         node.edge = edge.map(str::to_owned);
         node.is_drained = is_drained;
         node.silent_ms = Some(silent_ms);
-        let progress = case.survey.progress(&meridian_serve::uptake::parse(SHOP).unwrap(), 42, None);
+        let progress = case.survey.progress(&meridian_serve::adoption::parse(SHOP).unwrap(), 42, None);
         let named = Vec::from_iter(progress.laggards.iter().map(|it| format!("{} {}", it.name, it.why)));
         assert_eq!(named, Vec::from_iter(expected));
         assert!(progress.in_all_regions, "the other node of its region has the version");
-        assert_eq!(case.survey.has_silent_node(&meridian_serve::uptake::parse(SHOP).unwrap()), holds);
+        assert_eq!(case.survey.has_silent_node(&meridian_serve::adoption::parse(SHOP).unwrap()), holds);
     }
 }
 

@@ -19,6 +19,7 @@ use serde_json::json;
 
 use super::{Call, Conditions, Context, Refusal, invalid_header};
 use crate::admission::MeteredBody;
+use crate::adoption::ClientId;
 use crate::http::{event_stream, polling};
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
@@ -26,7 +27,6 @@ use crate::reads::payloads::Held;
 use crate::reads::streams::StreamPermit;
 use crate::reads::visible::Visible;
 use crate::reads::watch::{self, Feed, Position, Step, Update, Watch};
-use crate::uptake::ClientId;
 
 /// Proxies close a connection after a minute of silence.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(25);

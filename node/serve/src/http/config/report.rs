@@ -14,7 +14,7 @@ use serde::Deserialize;
 use serde_json::Map;
 
 use super::{Call, Refusal, admit, not_found};
-use crate::uptake::ClientId;
+use crate::adoption::ClientId;
 
 /// As for a gRPC request.
 const MAX_BODY_BYTES: usize = 16 << 10;

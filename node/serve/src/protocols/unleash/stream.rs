@@ -16,6 +16,7 @@ use super::position::{Position, Scope};
 use super::refresh::Refresh;
 use super::render::{Base, Form, Shape};
 use super::{identify, served};
+use crate::adoption::ClientId;
 use crate::http::event_stream::{self, Event};
 use crate::http::negotiation::Accepted;
 use crate::http::{Call, Refusal};
@@ -26,7 +27,6 @@ use crate::reads::visible::Visible;
 use crate::reads::watch::{Feed, Update, Watch};
 use crate::render::coding::Coding;
 use crate::render::streamed::Streamed;
-use crate::uptake::ClientId;
 
 /// The Python SDK hangs up after 30 s of silence.
 const HEARTBEAT_INTERVAL: Duration = Duration::from_secs(20);

@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::record::MAX_REASON_BYTES;
-use super::{Report, Uptake};
+use super::{AdoptionTracker, Report};
 
 const BATCH_TIME: Duration = Duration::from_millis(50);
 
@@ -39,7 +39,7 @@ struct Ticket {
     counted: watch::Receiver<HashSet<u32>>,
 }
 
-impl Uptake {
+impl AdoptionTracker {
     /// Returns whether the client has an open stream with the same key, here or at another member.
     pub(crate) async fn deliver_report(
         &self,

@@ -5,8 +5,8 @@ use std::sync::atomic::Ordering::Relaxed;
 use meridian_model::EnvironmentRef;
 
 use super::{Clients, Counted, MAX_KEYS};
-use crate::uptake::REFUSED_MS;
-use crate::uptake::saved::{SavedKey, SavedRegistries};
+use crate::adoption::REFUSED_MS;
+use crate::adoption::saved::{SavedKey, SavedRegistries};
 
 impl Clients {
     pub fn save(&self) -> SavedRegistries {
@@ -35,7 +35,7 @@ impl Clients {
         self.add_saved(saved, age_ms);
     }
 
-    pub(in crate::uptake) fn add_saved(&self, saved: SavedRegistries, age_ms: u64) {
+    pub(in crate::adoption) fn add_saved(&self, saved: SavedRegistries, age_ms: u64) {
         let now = self.uptime_ms();
         for listed in saved.keys {
             let Ok(at) = EnvironmentRef::parse(&listed.project, &listed.environment) else { continue };
@@ -59,15 +59,15 @@ impl Clients {
     }
 
     /// Whether the ledgers of further keys fit.
-    pub(in crate::uptake) fn has_capacity_for_keys(&self) -> bool {
+    pub(in crate::adoption) fn has_capacity_for_keys(&self) -> bool {
         self.index.read().keys.len() < MAX_KEYS
     }
 
-    pub(in crate::uptake) fn note_change(&self) {
+    pub(in crate::adoption) fn note_change(&self) {
         self.changes.fetch_add(1, Relaxed);
     }
 
-    pub(in crate::uptake) fn changes(&self) -> u64 {
+    pub(in crate::adoption) fn changes(&self) -> u64 {
         self.changes.load(Relaxed)
     }
 }

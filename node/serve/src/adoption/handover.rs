@@ -62,7 +62,7 @@ mod tests {
     use meridian_model::{Command, KeyHash, KeyKind, Mutation, State};
 
     use super::*;
-    use crate::uptake::{ClientId, Counted, DeniedClient, TrackedStream, parse, roll_call};
+    use crate::adoption::{ClientId, Counted, DeniedClient, TrackedStream, parse, roll_call};
 
     const SHOP: &str = "shop/live";
     const BLOG: &str = "blog/live";

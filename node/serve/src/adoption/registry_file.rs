@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
-use super::Uptake;
+use super::AdoptionTracker;
 use super::clients::Clients;
 use super::edges::Edges;
 use super::saved::SavedRegistries;
@@ -45,7 +45,7 @@ pub struct RegistryFile {
 
 impl RegistryFile {
     /// Restores the registries, and saves them from then on. A node that has never run misses no file.
-    pub async fn open(data_dir: &Path, has_run_before: bool, uptake: &Uptake) -> io::Result<Self> {
+    pub async fn open(data_dir: &Path, has_run_before: bool, adoption: &AdoptionTracker) -> io::Result<Self> {
         let (stop, stop_requested) = mpsc::channel();
         let (running, ended) = oneshot::channel();
         // A real thread would make simulated runs differ.
@@ -53,12 +53,12 @@ impl RegistryFile {
             return Ok(Self { stop, ended });
         }
         if has_run_before {
-            uptake.clients.restore(SavedRegistries::lost(), 0);
+            adoption.clients.restore(SavedRegistries::lost(), 0);
         }
         let keeper = Keeper {
             path: data_dir.join("roster"),
-            clients: uptake.clients.clone(),
-            edges: uptake.edges.clone(),
+            clients: adoption.clients.clone(),
+            edges: adoption.edges.clone(),
         };
         let (restoring, restored) = oneshot::channel::<()>();
         std::thread::Builder::new().name("roster".to_owned()).spawn(move || {
@@ -173,7 +173,7 @@ fn unseal(bytes: &[u8]) -> Option<(u64, SavedRegistries)> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a panic fails the test")]
     use super::*;
-    use crate::uptake::{ClientId, Counted, MISSING_MS, parse, roll_call};
+    use crate::adoption::{ClientId, Counted, MISSING_MS, parse, roll_call};
 
     #[test]
     fn registry_file_keeps_an_open_stream_until_it_is_old_and_admits_damage() {

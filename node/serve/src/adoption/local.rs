@@ -15,7 +15,7 @@ use tokio_util::sync::CancellationToken;
 
 use super::ledger::{Ledger, StreamId};
 use super::record::{Reporting, Standing, Stream};
-use super::{REPORT_TIMEOUT, Uptake};
+use super::{AdoptionTracker, REPORT_TIMEOUT};
 
 /// The clients of one pod or machine. It bounds what one stream with an SDK key can make a node count.
 pub(crate) const MAX_LOCAL_CLIENTS: usize = 16;
@@ -26,7 +26,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// An unchanged report is repeated, because the upstream takes an agent without reports for a silent one.
 const REPEAT_INTERVAL: Duration = Duration::from_secs(5);
 
-impl Uptake {
+impl AdoptionTracker {
     pub async fn report_clients_to(
         self: Arc<Self>,
         upstream: FreshnessProver,

@@ -7,7 +7,7 @@ use meridian_model::EnvironmentRef;
 use meridian_proto::relay::Denial;
 
 use super::{Clients, Counted};
-use crate::uptake::{DeniedClient, MISSING_MS};
+use crate::adoption::{DeniedClient, MISSING_MS};
 
 impl Clients {
     /// `known` is its key, if the directory knows it.
@@ -42,7 +42,7 @@ impl Clients {
     }
 
     /// A client renews its key after one denial. The status would go on warning of it, because it calls no roll.
-    pub(in crate::uptake) fn end_denials_of(&self, name: u64, at: &EnvironmentRef) {
+    pub(in crate::adoption) fn end_denials_of(&self, name: u64, at: &EnvironmentRef) {
         if name == 0 {
             return;
         }

@@ -8,10 +8,10 @@ use meridian_proto::relay::LocalStream;
 use parking_lot::Mutex;
 
 use super::{Clients, Key};
-use crate::uptake::ledger::StreamId;
-use crate::uptake::local::{self, MAX_LOCAL_CLIENTS};
-use crate::uptake::record::{Delivery, Report, Reporting, Stream};
-use crate::uptake::registry::Ending;
+use crate::adoption::ledger::StreamId;
+use crate::adoption::local::{self, MAX_LOCAL_CLIENTS};
+use crate::adoption::record::{Delivery, Report, Reporting, Stream};
+use crate::adoption::registry::Ending;
 
 /// Each client of an environment adds a millisecond, so that the reports do not slow down the push that they follow.
 const MIN_REPORT_WITHIN_MS: u32 = 10;
@@ -49,7 +49,7 @@ impl TrackedStream {
     }
 
     /// Records what an agent says about its stream, in one step, so that no count sees a half of it.
-    pub(in crate::uptake) fn mirror(
+    pub(in crate::adoption) fn mirror(
         &self,
         local: &LocalStream,
         sent: Option<Delivery>,

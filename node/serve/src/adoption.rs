@@ -101,7 +101,7 @@ const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 /// Leaves space for the names within the upstream's limit of 1 MB for a request.
 const MAX_REPORTED_EDGE_BYTES: usize = 640 << 10;
 
-pub struct Uptake {
+pub struct AdoptionTracker {
     catalog: Arc<Catalog>,
     pub clients: Arc<Clients>,
     /// It travels with the counts, because they reach operators from members and edges.
@@ -118,7 +118,7 @@ pub struct Uptake {
     pub signed_off: CancellationToken,
 }
 
-impl Uptake {
+impl AdoptionTracker {
     pub fn new(catalog: Arc<Catalog>, traffic: Arc<Traffic>) -> Arc<Self> {
         let (clients, names, edges, holds, kept) = Default::default();
         let boot = fastrand::u64(1..);
@@ -190,9 +190,9 @@ impl Uptake {
     /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
     pub fn respond_to_peers(self: Arc<Self>, handle: &Handle) {
         let (runtime, id) = (tokio::runtime::Handle::current(), handle.node_id());
-        handle.on_uptake(Box::new(move |request| {
-            let uptake = self.clone();
-            runtime.spawn(async move { uptake.respond(id, request) }).map(Result::unwrap_or_default).boxed()
+        handle.on_adoption(Box::new(move |request| {
+            let adoption = self.clone();
+            runtime.spawn(async move { adoption.respond(id, request) }).map(Result::unwrap_or_default).boxed()
         }));
     }
 

@@ -165,7 +165,7 @@ impl Claim {
             return Err(Crowded);
         }
         while slots.held(&[]) + amount > self.pool.capacity {
-            if trial::has(Bug::RoomGoesInOrderOfArrival) {
+            if fault_injection::has(Bug::RoomGoesInOrderOfArrival) {
                 return Err(Crowded);
             }
             let rival = slots.rival_for(amount + to_come, path, *is_public, 0);

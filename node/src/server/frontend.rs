@@ -37,7 +37,6 @@ use meridian_serve::reads::streams::Streams;
 use meridian_serve::render::cache::Renderings;
 use meridian_serve::reviews::Reviews;
 use meridian_serve::tls::{self, ServerTls, Tls};
-use meridian_serve::uptake::Uptake;
 use meridian_serve::{http, protocols};
 use tokio_util::sync::{CancellationToken, DropGuard};
 use tonic_health::server::HealthReporter;

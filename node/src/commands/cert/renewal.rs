@@ -66,7 +66,7 @@ pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewa
         check_replaceable(&files.key)?;
         let mut names = issued.names;
         if kind == Kind::Public {
-            for name in public_names {
+            for name in &public_names {
                 if !names.contains(name) {
                     names.push(name.clone());
                 }

@@ -255,7 +255,7 @@ async fn walk<D: Destination>(rng: &mut Rng, bug: Option<Bug>) -> Result<(), Str
             return Err(format!("an event of {project} arrives at the {} after {delays:?}", D::RECIPIENT));
         }
     }
-    assert!(bug.is_some() || !far_end.has_mixed_tenants, "a request has the events of two parties");
+    assert!(bug.is_some() || !far_end.has_mixed_tenants, "a request has the events of two tenants");
     assert!(!far_end.has_lost_user);
     Ok(())
 }

@@ -75,7 +75,7 @@ fn imports(src: &str) -> BTreeSet<(String, String)> {
         let code = code(&source).replace(&"super::".repeat(path.len()), "crate::");
         for name in code.split("crate::").skip(1).flat_map(first_segments) {
             let is_module = lib.contains(&format!("mod {name};"));
-            let module = exporters.get(name).filter(|_| !is_module).unwrap_or(&name);
+            let module = if is_module { &name } else { exporters.get(name).unwrap_or(&name) };
             imports.insert((path[0].to_owned(), (*module).to_owned()));
         }
     }
@@ -95,6 +95,16 @@ fn top_level_modules_have_no_import_cycle() {
         }
         assert!(imports.is_empty(), "{src} has a cycle among these imports: {imports:?}");
     }
+}
+
+/// Clippy has no lint for this.
+#[test]
+fn no_filter_hides_a_condition() {
+    let filter = concat!(".filter(|", "_| ");
+    let mut sources: Vec<_> = CRATES.iter().flat_map(|path| files(path, ".rs")).collect();
+    sources.retain(|(_, source)| source.contains(filter));
+    let paths: Vec<_> = sources.iter().map(|(path, _)| path).collect();
+    assert!(paths.is_empty(), "write `if` instead of a filter that ignores its item: {paths:#?}");
 }
 
 /// Every snake-case name in backticks must occur in the Rust sources.

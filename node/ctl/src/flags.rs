@@ -128,7 +128,7 @@ pub(crate) fn rate(text: &str) -> Result<f64, String> {
 /// Requires a unit, so that a number of days is never read as seconds.
 fn lifetime(text: &str, max_days: u64) -> Option<Duration> {
     let has_unit = text.ends_with(|c: char| c.is_ascii_alphabetic());
-    time(text, max_days * DAY_MS).filter(|_| has_unit)
+    if has_unit { time(text, max_days * DAY_MS) } else { None }
 }
 
 fn time(text: &str, max_ms: u64) -> Option<Duration> {

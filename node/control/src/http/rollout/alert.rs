@@ -96,8 +96,10 @@ fn reason_of(sent: &Value) -> String {
 }
 
 fn began_ms(sent: &Value) -> Option<u64> {
-    let is_whole = sent["truncatedAlerts"].as_u64().unwrap_or(0) == 0;
-    let firing = sent["alerts"].as_array().filter(|_| is_whole)?.iter();
+    if sent["truncatedAlerts"].as_u64().is_some_and(|count| count > 0) {
+        return None;
+    }
+    let firing = sent["alerts"].as_array()?.iter();
     let starts: Option<Vec<u64>> = firing.map(|alert| unix_ms(alert["startsAt"].as_str()?)).collect();
     starts?.into_iter().max()
 }

@@ -281,12 +281,12 @@ fn config(project: &DirEntry, file: &DirEntry) -> Result<ConfigFile, CommandErro
     let wrong = |why: String| CommandError::local(format!("{}: {why}", path.display()));
     let (project, file) = (name(project), name(file));
     let Some((environment, format)) = DocumentFormat::split_file_name(&file) else {
-        let hint = match path.parent().filter(|_| path.is_dir()) {
-            Some(parent) => format!(
+        let hint = match path.parent() {
+            Some(parent) if path.is_dir() => format!(
                 "if it is a project, give the command the directory {}; otherwise let its name begin with a dot",
                 parent.display()
             ),
-            None => format!(
+            _ => format!(
                 "name it ENVIRONMENT{}, or let its name begin with a dot. A text may keep its ending, as in live.text.yaml",
                 file_endings()
             ),

@@ -160,7 +160,6 @@ fn only_its_own_modules_name_a_format() {
         "node/serve/src/protocols.rs",
     ];
     const SAMPLES: [&str; 2] = ["node/src/commands/dev/seed.rs", "node/src/commands/bench/objects.rs"];
-    const RELEASED_ENUM: &str = "proto/src/formats.rs";
     let sources = [
         "proto/src",
         "replication/src",
@@ -178,14 +177,13 @@ fn only_its_own_modules_name_a_format() {
     let mut own_files = 0;
     for (path, source) in sources.iter().flat_map(|path| files(path, ".rs")) {
         let path = path.strip_prefix(root()).unwrap().to_str().unwrap();
-        if path.contains("/test") || SAMPLES.contains(&path) || path == RELEASED_ENUM {
+        if path.contains("/test") || SAMPLES.contains(&path) {
             continue;
         }
         let code = code(&source);
         // The enums of the contracts lack the later formats.
-        let mut forbidden = ["formats::DocumentFormat", "Format::from(", "release.format()", "head.format()"]
-            .map(str::to_owned)
-            .to_vec();
+        let mut forbidden =
+            ["Format::from(", "release.format()", "head.format()"].map(str::to_owned).to_vec();
         for format in Format::KNOWN.iter().copied().filter(|format| *format != Format::Json) {
             let modules =
                 ["formats", "protocols", "evaluation/src"].map(|folder| format!("{folder}/{format}"));

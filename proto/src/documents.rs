@@ -40,7 +40,7 @@ impl Format {
     /// In the order of the variants. It grows with each format.
     pub const KNOWN: &[Self] = &[Self::Json, Self::Statsig, Self::Flagd, Self::Unleash, Self::Text];
 
-    /// The formats whose documents are JSON. [`Self::KNOWN`] has the others too, because this type is released with its length.
+    /// The formats whose documents are JSON. [`Self::KNOWN`] has the others too.
     pub const ALL: [Self; 4] = [Self::Json, Self::Statsig, Self::Flagd, Self::Unleash];
 
     const fn row(self) -> FormatRow {

@@ -5,11 +5,6 @@
 //!
 //! Wire formats carry their version in the package name, such as `meridian.config.v1`. Fields are only added.
 
-use std::fmt;
-
-use crate::config;
-use crate::documents::Format;
-
 /// The layout of a node's data directory, its identity file and its log.
 pub const DATA_DIRECTORY: u32 = 1;
 
@@ -104,64 +99,4 @@ pub fn quoted_id(id: &str) -> String {
         _ => c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect(),
     };
     format!("\"{}\"", String::from_iter(id.chars().map(escaped)))
-}
-
-/// The formats that [`config::Format`] names. Released applications match it exhaustively, so it stays as it is.
-/// [`Format`] has all formats.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
-pub enum DocumentFormat {
-    Json,
-    Statsig,
-    Flagd,
-}
-
-impl DocumentFormat {
-    pub const ALL: [Self; 3] = [Self::Json, Self::Statsig, Self::Flagd];
-
-    const fn row(self) -> Format {
-        Format::ALL[self as usize]
-    }
-
-    pub const fn as_str(self) -> &'static str {
-        self.row().as_str()
-    }
-
-    pub const fn file_ending(self) -> &'static str {
-        self.row().file_ending()
-    }
-
-    pub const fn description(self) -> &'static str {
-        self.row().description()
-    }
-
-    pub fn from_name(name: &str) -> Option<Self> {
-        Self::ALL.into_iter().find(|format| format.as_str() == name)
-    }
-
-    /// Splits a file name into its stem and its format. The longest matching ending wins.
-    pub fn split_file_name(name: &str) -> Option<(&str, Self)> {
-        let split = |format: Self| Some((name.strip_suffix(format.file_ending())?, format));
-        Self::ALL.into_iter().filter_map(split).min_by_key(|(stem, _)| stem.len())
-    }
-
-    /// Parses the number of a [`config::Format`]. `None` if it is unspecified or unknown.
-    pub fn from_proto(number: i32) -> Option<Self> {
-        Self::ALL.into_iter().find(|format| config::Format::from(*format) as i32 == number)
-    }
-}
-
-impl From<DocumentFormat> for config::Format {
-    fn from(format: DocumentFormat) -> Self {
-        match format {
-            DocumentFormat::Json => Self::Json,
-            DocumentFormat::Statsig => Self::Statsig,
-            DocumentFormat::Flagd => Self::Flagd,
-        }
-    }
-}
-
-impl fmt::Display for DocumentFormat {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(self.as_str())
-    }
 }

@@ -3,7 +3,6 @@
 //! These are not unit tests, because those would compile all generated code a second time.
 
 use meridian_proto::documents::{Format, Type};
-use meridian_proto::formats::DocumentFormat;
 use meridian_proto::reason::is_decided_by_log;
 use meridian_proto::{config, formats};
 
@@ -37,17 +36,6 @@ fn console_knows_every_switch() {
     let is_unusual = |of_type: &Type| of_type.switch().is_some_and(|it| Some(it) != Type::Entry.switch());
     let unusual = Vec::from_iter(Type::NAMED.into_iter().filter(is_unusual));
     assert_eq!(unusual, [Type::Flag], "add the switch to node/control/page/flags/text.js");
-}
-
-#[test]
-fn table_has_every_format_of_the_contract() {
-    for number in (1..).take_while(|number| config::Format::try_from(*number).is_ok()) {
-        let format = DocumentFormat::from_proto(number).expect("`ALL` lists every format");
-        assert_eq!(DocumentFormat::from_name(format.as_str()), Some(format));
-        let file = format!("eu.west{}", format.file_ending());
-        assert_eq!(DocumentFormat::split_file_name(&file), Some(("eu.west", format)));
-    }
-    assert_eq!([0, 99].map(DocumentFormat::from_proto), [None, None]);
 }
 
 #[test]

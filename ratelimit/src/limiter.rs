@@ -143,9 +143,12 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
         now: Nanos,
         turn: &mut Turn,
     ) -> Result<(), LimitError> {
-        let decide = |bucket: &Bucket, quota: &Quota| match bucket.take_spare(quota, now) {
-            true => Ok(()),
-            false => self.share(limit, request, bucket, quota, now, turn),
+        let decide = |bucket: &Bucket, quota: &Quota| {
+            if bucket.take_spare(quota, now) {
+                Ok(())
+            } else {
+                self.share(limit, request, bucket, quota, now, turn)
+            }
         };
         match (limit, &request.sender) {
             (Limit::Total, _) => self.total.take(decide),

@@ -87,9 +87,10 @@ impl Handle {
         let response = peers.detector.ask(node_id, patience, || async {
             let began = Instant::now();
             let clock_ms = now_ms();
-            let status = match node_id == self.node_id() {
-                true => self.status(),
-                false => peers.status(node_id, &member).await?,
+            let status = if node_id == self.node_id() {
+                self.status()
+            } else {
+                peers.status(node_id, &member).await?
             };
             Ok((clock_ahead_ms(&status, clock_ms, began.elapsed()), status))
         });

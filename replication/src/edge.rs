@@ -208,10 +208,8 @@ impl Receiver {
             self.is_in_step = false;
             return Ok(Taken::Behind { told: view.revision, shown: before.revision });
         }
-        let mut changed = match std::mem::replace(&mut self.is_in_step, true) {
-            true => changed,
-            false => before.difference(&view),
-        };
+        let mut changed =
+            if std::mem::replace(&mut self.is_in_step, true) { changed } else { before.difference(&view) };
         self.keep_newer_releases(&before, &mut view, &mut changed);
         let view = Arc::new(view);
         if !changed.is_empty() || self.marked_at.is_none_or(|at| at.elapsed() >= MARK_INTERVAL) {
@@ -274,9 +272,10 @@ impl Receiver {
         let expected = self.edge.0.cluster_id.get_or_init(|| found.to_owned()).clone();
         if found != expected {
             let found = found.to_owned();
-            return Err(match self.key.is_some() {
-                true => TakeError::OtherClusterThanCache { found, expected },
-                false => TakeError::OtherCluster { found, expected },
+            return Err(if self.key.is_some() {
+                TakeError::OtherClusterThanCache { found, expected }
+            } else {
+                TakeError::OtherCluster { found, expected }
             });
         }
         self.beginning.cluster_id = expected;

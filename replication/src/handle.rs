@@ -169,9 +169,10 @@ impl Handle {
         let bytes = body.len().clamp(MIN_PROPOSAL_BYTES, MAX_PENDING_BYTES);
         let bytes = u32::try_from(bytes).expect("the bound is below 4 GB");
         let busy = |_| ProposeError::Busy;
-        let _large = match body.len() > LARGE_PROPOSAL_BYTES {
-            true => Some(timeout_at(deadline, self.large.acquire()).await.map_err(busy)?),
-            false => None,
+        let _large = if body.len() > LARGE_PROPOSAL_BYTES {
+            Some(timeout_at(deadline, self.large.acquire()).await.map_err(busy)?)
+        } else {
+            None
         };
         let _permit = timeout_at(deadline, self.proposed.acquire_many(bytes)).await.map_err(busy)?;
         let pending_bytes = (MAX_PENDING_BYTES - self.proposed.available_permits()) as u64;

@@ -27,9 +27,12 @@ pub(crate) enum Proposal<'a> {
 }
 
 pub(crate) fn check(proposal: Proposal<'_>) -> Result<(), String> {
-    let within = |what: &str, bytes: usize, limit: usize, remedy: &str| match bytes <= limit {
-        true => Ok(()),
-        false => Err(format!("{what} would take {bytes} bytes, and at most {limit} can be stored: {remedy}")),
+    let within = |what: &str, bytes: usize, limit: usize, remedy: &str| {
+        if bytes <= limit {
+            Ok(())
+        } else {
+            Err(format!("{what} would take {bytes} bytes, and at most {limit} can be stored: {remedy}"))
+        }
     };
     match proposal {
         Proposal::Command(command, encoded) => {

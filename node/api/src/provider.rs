@@ -165,9 +165,10 @@ impl Provider {
     /// Checks an address that the issuer names. A remote issuer must not lead to the ports of this machine.
     pub fn endpoint(&self, url: &str) -> Result<Url, ProviderError> {
         let parsed = safe_url(url).map_err(|why| ProviderError::unusable(url, why))?;
-        match is_local(&parsed) && !self.is_local {
-            true => Err(ProviderError::unusable(url, "it is on this machine, and the issuer is not")),
-            false => Ok(parsed),
+        if is_local(&parsed) && !self.is_local {
+            Err(ProviderError::unusable(url, "it is on this machine, and the issuer is not"))
+        } else {
+            Ok(parsed)
         }
     }
 

@@ -168,9 +168,10 @@ impl Caller {
             Err(failure) if self.credential.may_mend(&failure) => failure,
             answer => return answer,
         };
-        match self.credential.replace(token).await {
-            true => Box::pin(self.send(peer, Instant::now() + time, request)).await,
-            false => Err(failure),
+        if self.credential.replace(token).await {
+            Box::pin(self.send(peer, Instant::now() + time, request)).await
+        } else {
+            Err(failure)
         }
     }
 
@@ -187,13 +188,14 @@ impl Caller {
         let time = until.saturating_duration_since(sent) + NODE_TIMEOUT_MARGIN;
         self.counters.attempts.fetch_add(1, Relaxed);
         peer.asked();
-        let answer = match request.is_lengthy {
-            false => timeout_at(until, (request.send)(stubs, time)).await.ok(),
-            true => tokio::select! {
+        let answer = if request.is_lengthy {
+            tokio::select! {
                 answer = (request.send)(stubs.clone(), progress::MAX_TIME) => Some(answer),
                 // Boxed, so that this rare case does not enlarge every call.
                 () = Box::pin(progress::stall(stubs, until.saturating_duration_since(sent))) => None,
-            },
+            }
+        } else {
+            timeout_at(until, (request.send)(stubs, time)).await.ok()
         };
         let failure = match answer {
             Some(Ok(response)) => {

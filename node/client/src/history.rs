@@ -147,9 +147,10 @@ impl HeldRevision {
 
     /// Fails for a node whose revision is of an earlier history.
     pub(crate) fn check(&self, revision: u64) -> Result<(), AttemptError> {
-        match is_jump(revision, self.get()) {
-            true => Err(too_stale("the cluster was recovered or restored without this node".to_owned())),
-            false => Ok(()),
+        if is_jump(revision, self.get()) {
+            Err(too_stale("the cluster was recovered or restored without this node".to_owned()))
+        } else {
+            Ok(())
         }
     }
 }

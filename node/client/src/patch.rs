@@ -30,9 +30,10 @@ pub(crate) fn apply(held: &[u8], patch: &[u8], release: &Release) -> Result<Byte
     let mut context = DCtx::create();
     context.ref_prefix(held).map_err(damaged)?;
     context.decompress(&mut document, patch).map_err(damaged)?;
-    match hex::encode(Sha256::digest(&document)) == release.digest {
-        true => Ok(document.into()),
-        false => Err(PatchError::WrongDigest),
+    if hex::encode(Sha256::digest(&document)) == release.digest {
+        Ok(document.into())
+    } else {
+        Err(PatchError::WrongDigest)
     }
 }
 

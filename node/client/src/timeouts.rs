@@ -74,9 +74,10 @@ impl Timeouts {
     /// Records the end of a connection of this age. The transport does not tell a stream whether a ping has expired.
     pub(crate) fn broke(&mut self, age: Duration) {
         let may_have_expired = (self.ping..PROVEN_AFTER).contains(&age);
-        self.ping = match may_have_expired {
-            true => self.ping.max((2 * self.ping).min(MAX_PING_TIMEOUT)),
-            false => self.usual_ping,
+        self.ping = if may_have_expired {
+            self.ping.max((2 * self.ping).min(MAX_PING_TIMEOUT))
+        } else {
+            self.usual_ping
         };
     }
 }

@@ -366,9 +366,10 @@ impl FreshnessProver {
     /// Names an agent's clients, without retries.
     pub async fn report_clients(&self, report: ReportClientsRequest, timeout: Duration) -> Result<(), Error> {
         let send = |stubs: Stubs, request: Request<ReportClientsRequest>| async move {
-            let sent = match self.calls.is_open() {
-                true => self.calls.call(Call::ReportClients(request.into_inner())).await.map(drop),
-                false => stubs.agent().report_clients(request).await.map(drop),
+            let sent = if self.calls.is_open() {
+                self.calls.call(Call::ReportClients(request.into_inner())).await.map(drop)
+            } else {
+                stubs.agent().report_clients(request).await.map(drop)
             };
             sent.map(Response::new)
         };
@@ -423,9 +424,10 @@ impl FreshnessProver {
         timeout: Duration,
     ) -> Result<ProveResponse, Error> {
         let peer = self.peer().ok_or_else(not_connected)?;
-        let proof = match self.calls.is_open() {
-            true => self.prove_on_stream(&peer, confirm, timeout).await,
-            false => prove(&self.caller, &peer, self.role, state_version, confirm, timeout).await,
+        let proof = if self.calls.is_open() {
+            self.prove_on_stream(&peer, confirm, timeout).await
+        } else {
+            prove(&self.caller, &peer, self.role, state_version, confirm, timeout).await
         };
         let proof = proof.map_err(public)?;
         if let Some(connected) = lock(&self.connected).as_mut().filter(|now| Arc::ptr_eq(&now.peer, &peer)) {

@@ -248,9 +248,10 @@ impl Watch {
                     if reason == Reason::Stale
                         && let Some(own) = self.stream.peer().upgrade()
                     {
-                        let fault = match self.progress.is_superseded {
-                            true => "was left out when the cluster was recovered or restored",
-                            false => "is stale",
+                        let fault = if self.progress.is_superseded {
+                            "was left out when the cluster was recovered or restored"
+                        } else {
+                            "is stale"
                         };
                         tracing::warn!("{} {fault}: moving to {}", own.label, to.label);
                     }

@@ -157,9 +157,10 @@ impl Global {
     /// Like [`Global::to_context`]. What they do not name comes from `base`.
     pub(crate) fn to_context_over(&self, base: Context) -> Result<Context, Error> {
         let options = Options { tls: self.tls(&base)?, ..Options::new(self.endpoints.clone()) };
-        let endpoints = match self.names_endpoints() {
-            true => self.endpoints.iter().map(|it| options.with_scheme(it.clone()).to_string()).collect(),
-            false => base.endpoints,
+        let endpoints = if self.names_endpoints() {
+            self.endpoints.iter().map(|it| options.with_scheme(it.clone()).to_string()).collect()
+        } else {
+            base.endpoints
         };
         if endpoints.is_empty() {
             return Err(Error::Options("a context needs endpoints: add --endpoints https://HOST:PORT"));

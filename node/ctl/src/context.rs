@@ -71,12 +71,13 @@ impl Context {
         }
         let parse = |text: &String| {
             let endpoint: Endpoint = text.parse().map_err(|error| format!("{error}"))?;
-            match endpoint.has_scheme() {
-                true => Ok(endpoint),
-                false => Err(format!(
+            if endpoint.has_scheme() {
+                Ok(endpoint)
+            } else {
+                Err(format!(
                     "the endpoint {endpoint} has no scheme: write https://{0}, or http://{0} for plaintext",
                     endpoint.authority()
-                )),
+                ))
             }
         };
         self.endpoints.iter().map(parse).collect()

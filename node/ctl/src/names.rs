@@ -98,9 +98,10 @@ impl fmt::Display for EnvironmentName {
 
 /// Where a role holds: `PROJECT` or `PROJECT/ENV`.
 pub(crate) fn scope(text: &str) -> Result<String, NameError> {
-    match text.contains('/') {
-        true => text.parse::<EnvironmentName>().map(|at| at.to_string()),
-        false => text.parse::<Name>().map(|project| project.to_string()),
+    if text.contains('/') {
+        text.parse::<EnvironmentName>().map(|at| at.to_string())
+    } else {
+        text.parse::<Name>().map(|project| project.to_string())
     }
 }
 

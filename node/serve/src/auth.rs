@@ -176,13 +176,14 @@ impl Auth {
     pub(crate) fn denial(&self, credential: &str) -> DeniedError {
         let hash = KeyHash::of(credential);
         let directory = &self.catalog.view().directory;
-        match directory.has_expired(&hash) {
-            true => DeniedError::Expired,
-            false if directory.key(&hash).is_some_and(|key| key.kind == KeyKind::Public) => {
-                DeniedError::OnlyEvaluates
-            }
-            false if self.is_agent => DeniedError::NotTheAgentsKey,
-            false => DeniedError::Unknown,
+        if directory.has_expired(&hash) {
+            DeniedError::Expired
+        } else if directory.key(&hash).is_some_and(|key| key.kind == KeyKind::Public) {
+            DeniedError::OnlyEvaluates
+        } else if self.is_agent {
+            DeniedError::NotTheAgentsKey
+        } else {
+            DeniedError::Unknown
         }
     }
 
@@ -245,10 +246,7 @@ impl Auth {
 
 impl Operator {
     pub fn holder(&self) -> Holder {
-        match self.configured() {
-            true => Holder::Configured(*self.hash()),
-            false => Holder::Operator(*self.hash()),
-        }
+        if self.configured() { Holder::Configured(*self.hash()) } else { Holder::Operator(*self.hash()) }
     }
 
     pub fn reads(&self, at: &EnvironmentRef) -> Result<Holder, PermissionError> {

@@ -27,9 +27,10 @@ pub fn begin(bug: Option<Bug>) {
 }
 
 pub(crate) fn capacity(usual: usize) -> usize {
-    match cfg!(debug_assertions) && HAS_BEGUN.get() {
-        true => (usual / CAPACITY_DIVISOR).max(MIN_CAPACITY).min(usual),
-        false => usual,
+    if cfg!(debug_assertions) && HAS_BEGUN.get() {
+        (usual / CAPACITY_DIVISOR).max(MIN_CAPACITY).min(usual)
+    } else {
+        usual
     }
 }
 

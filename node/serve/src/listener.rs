@@ -236,10 +236,8 @@ async fn accept<S: Handler>(
             }
         };
         let has_header = ip_filter.sends_proxy_header(address.ip());
-        let source = match has_header {
-            true => Some(places.proxy(address.ip())),
-            false => admit(&context.options, address.ip()),
-        };
+        let source =
+            if has_header { Some(places.proxy(address.ip())) } else { admit(&context.options, address.ip()) };
         match source.map(|source| places.enter(source)) {
             None => counts.rejected_from(Reason::Denied, address.ip()),
             Some(Err(shortage)) => counts.count_shortage(shortage, address.ip()),

@@ -107,9 +107,10 @@ pub(super) fn for_terminal(program: Command, depth: Depth) -> Command {
 pub(super) fn print(help: &clap::Error) {
     let text = styled_text(help);
     // A closed pipe has read enough. The streams drop the colours unless they are terminals.
-    let _: io::Result<()> = match help.use_stderr() {
-        true => anstream::stderr().write_all(text.as_bytes()),
-        false => anstream::stdout().write_all(text.as_bytes()),
+    let _: io::Result<()> = if help.use_stderr() {
+        anstream::stderr().write_all(text.as_bytes())
+    } else {
+        anstream::stdout().write_all(text.as_bytes())
     };
 }
 
@@ -127,12 +128,15 @@ pub(crate) fn hide_unused_options(program: Command) -> Command {
             let is_own = |global: &&Arg| command.get_arguments().any(|own| own.get_id() == global.get_id());
             let is_hidden = path != SAVES_CONNECTION;
             // A command keeps its own copy of a global option.
-            let copies =
-                globals.iter().filter(|global| !is_own(global)).cloned().map(|global| match is_hidden {
-                    true if is_connection_option(&global) => global.hide(true),
-                    true => global.help_heading(None).display_order(BEFORE_HELP),
-                    false => global,
-                });
+            let copies = globals.iter().filter(|global| !is_own(global)).cloned().map(|global| {
+                if !is_hidden {
+                    global
+                } else if is_connection_option(&global) {
+                    global.hide(true)
+                } else {
+                    global.help_heading(None).display_order(BEFORE_HELP)
+                }
+            });
             let copies = Vec::from_iter(copies);
             let mut command = command.args(copies);
             if is_hidden && !is_unused {
@@ -162,9 +166,8 @@ fn listed(program: &Command, names: &[&str]) -> StyledStr {
 fn protect_examples(command: Command) -> Command {
     let command = command.mut_subcommands(protect_examples);
     let Some(text) = command.get_after_help().map(ToString::to_string) else { return command };
-    let protect = |line: &str| match line.starts_with(' ') {
-        true => line.replace(' ', &UNBREAKABLE.to_string()),
-        false => line.to_owned(),
+    let protect = |line: &str| {
+        if line.starts_with(' ') { line.replace(' ', &UNBREAKABLE.to_string()) } else { line.to_owned() }
     };
     command.after_help(String::from_iter(text.split_inclusive('\n').map(protect)))
 }

@@ -77,13 +77,12 @@ async fn stream(global: Global, as_json: bool, progress: &Progress) -> anyhow::R
     );
     let BackupHeader { cluster_id, revision, size_bytes, .. } =
         receive(global, io::stdout(), progress).await?;
-    let summary = match as_json {
-        true => {
-            json!({ "cluster_id": cluster_id, "revision": revision, "size_bytes": size_bytes }).to_string()
-        }
-        false => format!(
+    let summary = if as_json {
+        json!({ "cluster_id": cluster_id, "revision": revision, "size_bytes": size_bytes }).to_string()
+    } else {
+        format!(
             "sent cluster {cluster_id} at revision {revision} to stdout: check the stored copy with `meridian backup verify`"
-        ),
+        )
     };
     // A closed stderr does not harm the backup.
     let _ = writeln!(io::stderr(), "{summary}");

@@ -60,9 +60,10 @@ pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, an
             .await
             .unwrap_or_else(|_| Err(anyhow!("no response within {:?}", global.deadline)))
             .with_context(|| format!("{node} is not {word}"))?;
-        Ok(match global.output == OutputFormat::Json {
-            true => serde_json::json!({ "address": node, "check": word, "ok": true }).to_string(),
-            false => format!("{node} is {word}"),
+        Ok(if global.output == OutputFormat::Json {
+            serde_json::json!({ "address": node, "check": word, "ok": true }).to_string()
+        } else {
+            format!("{node} is {word}")
         })
     })
 }

@@ -66,9 +66,10 @@ pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
     }
     if let Some(RecoverCommand::Inspect { data_dir }) = command.read {
         let stopped = open(&data_dir)?;
-        return Ok(match as_json {
-            true => serde_json::to_string(stopped.inspection()).expect("numbers and texts have a JSON form"),
-            false => text::inspection(stopped.inspection()),
+        return Ok(if as_json {
+            serde_json::to_string(stopped.inspection()).expect("numbers and texts have a JSON form")
+        } else {
+            text::inspection(stopped.inspection())
         });
     }
     let stopped = open(&command.data_dir.unwrap_or_default())?;
@@ -77,12 +78,13 @@ pub fn run(command: Recover, as_json: bool) -> anyhow::Result<String> {
     let warning = text::warning(stopped.inspection(), &verdict);
     confirm(&verdict, &warning, command.confirm.as_deref())?;
     let Recovered { node_id, at, continuation } = stopped.recover(&verdict, command.floor.min_version)?;
-    Ok(match as_json {
-        true => serde_json::json!({
+    Ok(if as_json {
+        serde_json::json!({
             "node_id": node_id, "term": at.term, "index": at.index, "continuation": continuation,
         })
-        .to_string(),
-        false => text::recovered(&verdict, continuation),
+        .to_string()
+    } else {
+        text::recovered(&verdict, continuation)
     })
 }
 

@@ -112,10 +112,7 @@ pub(crate) fn console_alone(source: console::Source, health: Health) -> Router {
 
 /// Redirects browsers to the console. Other clients get a list of paths.
 async fn index(headers: HeaderMap) -> Response {
-    match runbooks::is_browser(&headers) {
-        true => console::to_console().into_response(),
-        false => INDEX.into_response(),
-    }
+    if runbooks::is_browser(&headers) { console::to_console().into_response() } else { INDEX.into_response() }
 }
 
 fn verdict(verdict: Result<(), HealthError>) -> impl IntoResponse {

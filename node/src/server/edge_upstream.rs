@@ -227,9 +227,10 @@ impl UpstreamSync {
     }
 
     fn note_lost(&mut self, why: &str) {
-        match self.replica.readiness().is_ready() {
-            true => tracing::warn!(why, "no upstream: serving the local copy"),
-            false => tracing::warn!(why, "no upstream, and no copy: clients get no config"),
+        if self.replica.readiness().is_ready() {
+            tracing::warn!(why, "no upstream: serving the local copy")
+        } else {
+            tracing::warn!(why, "no upstream, and no copy: clients get no config")
         }
         self.replica.waits_for(why);
         self.metrics.connected.set(0);

@@ -44,9 +44,10 @@ pub(super) fn start(
             access.upgrade().is_some_and(|it| it.replica.catalog().view().directory.environment(at).is_some())
         });
         let outbox = Some(supervised(upstream.spawn_spool(&for_upstream, spool_bytes, metrics)?));
-        match config.event_spool.is_for_upstream {
-            true => outboxes.upstream = outbox,
-            false => outboxes.earlier_upstream = outbox,
+        if config.event_spool.is_for_upstream {
+            outboxes.upstream = outbox
+        } else {
+            outboxes.earlier_upstream = outbox
         }
     }
     let mut to_unleash = Vec::new();

@@ -57,19 +57,19 @@ impl StandIn {
                     head.lines().find_map(|line| line.strip_prefix("content-length: ")?.parse().ok());
                 bodies.lock().unwrap().extend(std::io::read_to_string(reader.take(length.unwrap_or(0))));
                 let has_path = head.contains(&format!(" {}", path_prefix.lock().unwrap()));
-                let response = match head.contains("get_id_lists") {
-                    true => {
-                        let index = lists.lock().unwrap().clone();
-                        let status = if index.is_some() { "200 OK" } else { "404 Not Found" };
-                        let index = index.unwrap_or_default();
-                        format!(
-                            "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{index}",
-                            index.len()
-                        )
-                        .into()
-                    }
-                    false if has_path => response.lock().unwrap().clone(),
-                    false => b"HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n".into(),
+                let response = if head.contains("get_id_lists") {
+                    let index = lists.lock().unwrap().clone();
+                    let status = if index.is_some() { "200 OK" } else { "404 Not Found" };
+                    let index = index.unwrap_or_default();
+                    format!(
+                        "HTTP/1.1 {status}\r\nconnection: close\r\ncontent-length: {}\r\n\r\n{index}",
+                        index.len()
+                    )
+                    .into()
+                } else if has_path {
+                    response.lock().unwrap().clone()
+                } else {
+                    b"HTTP/1.1 404 Not Found\r\nconnection: close\r\n\r\n".into()
                 };
                 requests.lock().unwrap().push(head.to_lowercase());
                 std::thread::sleep(delay);

@@ -66,9 +66,10 @@ impl Liveness {
         if self.is_receiving {
             self.unconfirmed += gap;
         }
-        self.grown_timeout = match self.is_receiving || arrival.has_receipt {
-            true => (self.grown_timeout + 2 * gap).min(MAX_PING_TIMEOUT),
-            false => self.grown_timeout.saturating_sub(2 * gap),
+        self.grown_timeout = if self.is_receiving || arrival.has_receipt {
+            (self.grown_timeout + 2 * gap).min(MAX_PING_TIMEOUT)
+        } else {
+            self.grown_timeout.saturating_sub(2 * gap)
         };
         self.is_receiving = arrival.is_unfinished;
         self.heard_at = now;

@@ -73,9 +73,10 @@ impl Rollout {
 
     /// Whether the current stage gives the version to the clients of a loss.
     pub fn is_stage_of(&self, loss: &Loss) -> bool {
-        match self.is_canary_stage() {
-            true => loss.is_canary,
-            false => !loss.is_canary && self.policy.stage_of(&loss.region) == self.stage(),
+        if self.is_canary_stage() {
+            loss.is_canary
+        } else {
+            !loss.is_canary && self.policy.stage_of(&loss.region) == self.stage()
         }
     }
 

@@ -56,10 +56,7 @@ fn may_cut(node: u64, cut_from: &BTreeSet<u64>, reports: &[NodeReport]) -> Resul
         report.voter && report.node_id != node && fit
     };
     let (left, majority) = (reports.iter().filter(is_left).count(), voters / 2 + 1);
-    match left < majority {
-        true => Err(DrillError::NoMajority { node, left, voters, majority }),
-        false => Ok(()),
-    }
+    if left < majority { Err(DrillError::NoMajority { node, left, voters, majority }) } else { Ok(()) }
 }
 
 #[cfg(test)]

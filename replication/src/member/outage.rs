@@ -51,9 +51,12 @@ impl MemberState {
         // Raft names a dead leader until another one is elected, so a follower goes by its proofs.
         let max_silence = self.peers.detector.bound(Silence::Usual);
         let is_fresh = self.prover.staleness().is_some_and(|staleness| staleness < max_silence);
-        self.raft.with_metrics(|metrics| match metrics.state.is_leader() {
-            true => quorum_age(metrics).is_some_and(|age| age < self.raft.lease()),
-            false => metrics.current_leader.is_some() && is_fresh,
+        self.raft.with_metrics(|metrics| {
+            if metrics.state.is_leader() {
+                quorum_age(metrics).is_some_and(|age| age < self.raft.lease())
+            } else {
+                metrics.current_leader.is_some() && is_fresh
+            }
         })
     }
 

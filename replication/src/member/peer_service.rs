@@ -361,9 +361,10 @@ fn caller<T>(request: &Request<T>) -> Result<Caller, Status> {
 
 fn check_may_vote<T>(request: &Request<T>) -> Result<(), Status> {
     let certificate = request.extensions().get::<PeerInfo>().and_then(|peer| peer.certificate.as_ref());
-    match certificate.is_none_or(|certificate| certificate.may_vote) {
-        true => Ok(()),
-        false => Err(Status::permission_denied(cannot_vote(caller(request)?.node_id))),
+    if certificate.is_none_or(|certificate| certificate.may_vote) {
+        Ok(())
+    } else {
+        Err(Status::permission_denied(cannot_vote(caller(request)?.node_id)))
     }
 }
 

@@ -60,9 +60,10 @@ pub(crate) async fn join(
     caller: Caller,
     request: proto::JoinRequest,
 ) -> proto::JoinResponse {
-    let answer = match cluster.raft.is_leader() {
-        true => admit(cluster, caller, request).await,
-        false => Err(JoinError::Retry(format!("node {} does not lead", cluster.raft.id))),
+    let answer = if cluster.raft.is_leader() {
+        admit(cluster, caller, request).await
+    } else {
+        Err(JoinError::Retry(format!("node {} does not lead", cluster.raft.id)))
     };
     let (refused, try_again) = match answer {
         Ok(()) => (String::new(), false),

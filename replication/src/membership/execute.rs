@@ -179,9 +179,8 @@ fn allowed(violations: Vec<RuleError>, force: bool) -> Result<Vec<String>, Chang
     if violations.iter().all(|rule| force && rule.can_be_forced()) {
         return Ok(violations.iter().map(RuleError::to_string).collect());
     }
-    let say = |rule: &RuleError| match rule.can_be_forced() && !force {
-        true => format!("{rule} (can be forced)"),
-        false => rule.to_string(),
+    let say = |rule: &RuleError| {
+        if rule.can_be_forced() && !force { format!("{rule} (can be forced)") } else { rule.to_string() }
     };
     Err(ChangeError::Refused(violations.iter().map(say).collect()))
 }

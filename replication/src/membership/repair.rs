@@ -234,9 +234,10 @@ impl<'a> Tenure<'a> {
             }
             return;
         }
-        let why = match reasons.is_empty() {
-            true => "no learner that is in service answers and has caught up".to_owned(),
-            false => reasons.join("; "),
+        let why = if reasons.is_empty() {
+            "no learner that is in service answers and has caught up".to_owned()
+        } else {
+            reasons.join("; ")
         };
         self.note(lost, format!("no learner can take the place of node {lost}: {why}")).await;
     }

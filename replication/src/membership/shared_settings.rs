@@ -76,9 +76,10 @@ fn between(leader: &proto::SharedSettings, node: u64, its: &proto::SharedSetting
         differences.join(", ")
     );
     let shares_token = leader.operator_tokens.iter().any(|hash| its.operator_tokens.contains(hash));
-    match shares_token || leader.operator_tokens.is_empty() {
-        true => Comparison::Different(why),
-        false => Comparison::Unfit(format!("{why}, because it would refuse the first token as the leader")),
+    if shares_token || leader.operator_tokens.is_empty() {
+        Comparison::Different(why)
+    } else {
+        Comparison::Unfit(format!("{why}, because it would refuse the first token as the leader"))
     }
 }
 

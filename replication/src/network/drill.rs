@@ -168,10 +168,7 @@ impl PeerGate {
     /// Fails while the gate is closed.
     pub(crate) fn open(&self) -> Result<(), Status> {
         let held = self.drills.held.borrow();
-        match held.as_ref().is_some_and(|held| self.is_closed_by(held)) {
-            false => Ok(()),
-            true => Err(self.cut()),
-        }
+        if held.as_ref().is_some_and(|held| self.is_closed_by(held)) { Err(self.cut()) } else { Ok(()) }
     }
 
     /// Checks an outgoing call. `Identify` and `Status` always pass, so that operators can observe the drill.

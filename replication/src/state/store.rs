@@ -173,9 +173,10 @@ impl Store {
     /// Fails if a snapshot of this state cannot fit on the disk.
     pub(crate) fn require_space(&self, applied: &AppliedState) -> Result<(), Error> {
         let directory = applied.state.directory();
-        let documents_bytes = match directory.state_version() >= HISTORY_STATE_VERSION {
-            true => self.documents.lock().settled_bytes(),
-            false => self.documents.lock().bytes,
+        let documents_bytes = if directory.state_version() >= HISTORY_STATE_VERSION {
+            self.documents.lock().settled_bytes()
+        } else {
+            self.documents.lock().bytes
         };
         self.snapshots.require_space(documents_bytes + rows_bytes(applied.state.tally().rows, directory))
     }

@@ -357,9 +357,8 @@ pub(crate) fn lock(path: &Path) -> Result<File, Error> {
     let lock = path.join("lock");
     let file = OpenOptions::new().create(true).truncate(false).write(true).open(&lock);
     // A read-only file system still grants the lock.
-    let file = file.map_err(Error::io("open", &lock)).or_else(|error| match error.is_disk_fault() {
-        true => File::open(&lock).map_err(|_| error),
-        false => Err(error),
+    let file = file.map_err(Error::io("open", &lock)).or_else(|error| {
+        if error.is_disk_fault() { File::open(&lock).map_err(|_| error) } else { Err(error) }
     })?;
     match flock(&file, FlockOperation::NonBlockingLockExclusive) {
         Ok(()) => Ok(file),

@@ -221,10 +221,7 @@ fn copy(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, target) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
-        match path.is_dir() {
-            true => copy(&path, &target),
-            false => assert!(fs::copy(path, target).is_ok()),
-        }
+        if path.is_dir() { copy(&path, &target) } else { assert!(fs::copy(path, target).is_ok()) }
     }
 }
 

@@ -18,11 +18,10 @@ fn decompress(from: &Path, to: &Path) {
     fs::create_dir_all(to).unwrap();
     for entry in fs::read_dir(from).unwrap() {
         let (path, target) = (entry.as_ref().unwrap().path(), to.join(entry.unwrap().file_name()));
-        match path.is_dir() {
-            true => decompress(&path, &target),
-            false => {
-                zstd::stream::copy_decode(File::open(path).unwrap(), File::create(target).unwrap()).unwrap()
-            }
+        if path.is_dir() {
+            decompress(&path, &target)
+        } else {
+            zstd::stream::copy_decode(File::open(path).unwrap(), File::create(target).unwrap()).unwrap()
         }
     }
 }

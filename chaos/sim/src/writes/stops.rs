@@ -158,9 +158,10 @@ impl Run {
                 let successor = nodes::id(self.random.below(self.plan.nodes()));
                 let change = async {
                     sleep(gap).await;
-                    match is_crash {
-                        true => self.orders.borrow_mut().push(Order::CrashLeader),
-                        false => self.calls.move_leader(successor).await,
+                    if is_crash {
+                        self.orders.borrow_mut().push(Order::CrashLeader)
+                    } else {
+                        self.calls.move_leader(successor).await
                     }
                 };
                 let (effect, ()) = tokio::join!(self.send(&write), change);

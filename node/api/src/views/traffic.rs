@@ -136,9 +136,10 @@ impl fmt::Display for Refusals {
 
 /// A rate above 0 never looks like 0.
 pub fn rate_text(per_second: f64) -> String {
-    match per_second > 0.0 && per_second < 9.95 {
-        true => format!("{:.1}", per_second.max(0.1)),
-        false => format!("{per_second:.0}"),
+    if per_second > 0.0 && per_second < 9.95 {
+        format!("{:.1}", per_second.max(0.1))
+    } else {
+        format!("{per_second:.0}")
     }
 }
 

@@ -104,9 +104,10 @@ mod tests {
                 });
                 bytes.collect::<Vec<u8>>()
             });
-            match written == announced {
-                true => assert!(read.unwrap() == content),
-                false => assert_eq!(read.unwrap_err().code(), Code::Unavailable),
+            if written == announced {
+                assert!(read.unwrap() == content)
+            } else {
+                assert_eq!(read.unwrap_err().code(), Code::Unavailable)
             }
         }
     }

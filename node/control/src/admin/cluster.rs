@@ -82,9 +82,10 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
         tolerated_silence: handle.tolerated_silence(),
     };
     let has_members = !reports.is_empty();
-    let mut diagnoses = match has_members {
-        true => cluster_checks::diagnoses(&seen),
-        false => vec![founding(handle.node_id(), &handle.readiness())],
+    let mut diagnoses = if has_members {
+        cluster_checks::diagnoses(&seen)
+    } else {
+        vec![founding(handle.node_id(), &handle.readiness())]
     };
     let findings = diagnoses.iter().filter(|it| it.severity() != Severity::Ok);
     let problems = findings.map(|it| it.seen.clone()).collect();

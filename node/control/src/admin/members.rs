@@ -46,9 +46,8 @@ pub(super) async fn transfer_leader(
 }
 
 fn parse(request: Option<Asked>) -> Result<MembershipChange, Status> {
-    let nodes = |NodeSet { nodes }: NodeSet| match nodes.is_empty() {
-        true => Err(Status::invalid_argument("no node is named")),
-        false => Ok(nodes),
+    let nodes = |NodeSet { nodes }: NodeSet| {
+        if nodes.is_empty() { Err(Status::invalid_argument("no node is named")) } else { Ok(nodes) }
     };
     Ok(match request {
         None => return Err(Status::invalid_argument("no change is named")),

@@ -63,9 +63,10 @@ pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopp
         let mut failures = 0;
         loop {
             sleep(jittered(POLL_INTERVAL.min(config.interval))).await;
-            let taken = match handle.leader() == Some(handle.node_id()) {
-                true => take_if_due(&handle, &config, &metrics, &mut last).await,
-                false => Ok(()),
+            let taken = if handle.leader() == Some(handle.node_id()) {
+                take_if_due(&handle, &config, &metrics, &mut last).await
+            } else {
+                Ok(())
             };
             failures = if taken.is_ok() { 0 } else { failures + 1 };
             handle.report_failed_backups(failures);

@@ -59,10 +59,13 @@ fn returns_to(issuer: &Issuer, redirect_uri: &str) -> bool {
 fn explain(error: &ProviderError, issuer: &Name, has_secret: bool) -> IdentityError {
     let place = client_secrets::place(issuer);
     let advice = match error {
-        ProviderError::Refused { code, .. } if code != "invalid_grant" => match has_secret {
-            true => format!("an administrator checks {place} on each node"),
-            false => format!("if the client has a secret, each node needs it as {place}"),
-        },
+        ProviderError::Refused { code, .. } if code != "invalid_grant" => {
+            if has_secret {
+                format!("an administrator checks {place} on each node")
+            } else {
+                format!("if the client has a secret, each node needs it as {place}")
+            }
+        }
         _ => "sign in again".to_owned(),
     };
     IdentityError::Unredeemed(format!("{error}; {advice}"))

@@ -142,15 +142,15 @@ fn unreachable_regions(asked: &[NodeCounts<'_>]) -> Vec<String> {
 
 fn diagnosis(Rejection { environment: at, version, clients, reason }: Rejection, is_stop: bool) -> Diagnosis {
     let who = if clients == 1 { "1 client rejects".to_owned() } else { format!("{clients} clients reject") };
-    let way_out = match is_stop {
-        true => {
-            "the version stops a flag, which stays on at each such client, so do not roll it back".to_owned()
-        }
-        false => format!("`meridian rollback {at}` takes the version back"),
+    let way_out = if is_stop {
+        "the version stops a flag, which stays on at each such client, so do not roll it back".to_owned()
+    } else {
+        format!("`meridian rollback {at}` takes the version back")
     };
-    let action = match is_stop {
-        true => "repair the clients now, or publish a correction that keeps the flag stopped",
-        false => "roll back or publish a correction before the next deployment",
+    let action = if is_stop {
+        "repair the clients now, or publish a correction that keeps the flag stopped"
+    } else {
+        "roll back or publish a correction before the next deployment"
     };
     let seen = format!(
         "{who} {at} version {version} ({reason:.128}), so a client that restarts without its own copy has no config; \

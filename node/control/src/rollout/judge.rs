@@ -301,10 +301,9 @@ impl Evidence<'_> {
 fn region_silence(region: &Name, nodes: &[NodeCounts<'_>], rollout: &Rollout) -> Option<String> {
     let version = rollout.newest;
     let serves = |&(_, counts): &NodeCounts<'_>| {
-        counts.is_some_and(|it| match rollout.is_canary_stage() {
-            true => it.trial.is_some(),
-            false => it.serves >= version,
-        })
+        counts.is_some_and(
+            |it| if rollout.is_canary_stage() { it.trial.is_some() } else { it.serves >= version },
+        )
     };
     let serving = || nodes.iter().filter(|answer| serves(answer));
     if nodes.is_empty() {

@@ -439,9 +439,12 @@ impl Survey {
 
     pub(super) fn of_stage(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> Vec<NodeCounts<'_>> {
         let mut answers = self.answers(at, rollout.newest, Some(rollout));
-        answers.retain(|(node, _)| match rollout.policy.is_canary_stage(stage) {
-            true => node.edge.is_none(),
-            false => rollout.policy.stage_of(&node.region) == stage,
+        answers.retain(|(node, _)| {
+            if rollout.policy.is_canary_stage(stage) {
+                node.edge.is_none()
+            } else {
+                rollout.policy.stage_of(&node.region) == stage
+            }
         });
         answers
     }

@@ -60,9 +60,10 @@ enum Validated<'a> {
 impl Writes {
     /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Receipt, WriteError> {
-        let stops = match write.options.pace == Pace::Now && sender.author.is_policy_only() {
-            true => Box::pin(self.pace_of_stops(sender, write)).await?,
-            false => StopPace::Usual,
+        let stops = if write.options.pace == Pace::Now && sender.author.is_policy_only() {
+            Box::pin(self.pace_of_stops(sender, write)).await?
+        } else {
+            StopPace::Usual
         };
         // Runbooks and the flags page stop a flag with `--now`. That overrides nothing if the policy skips the stages anyway.
         let by_policy = (stops == StopPace::Now).then(|| {

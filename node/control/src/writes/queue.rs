@@ -140,10 +140,14 @@ pub(super) fn place_in_queue(write: &Write, directory: &Directory) -> Queued {
 /// instead, or waits beside an equal stop.
 pub(super) fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), WriteError> {
     let at = &attempt.write.at;
-    let yields = |queued: &QueuedChange| match is_plain_stop(queued) {
-        _ if planted("queue-refuses-stop") => false,
-        true => derived.changes.iter().all(|change| *change == ObjectChange::Stop(None)),
-        false => derived.changes.iter().all(ObjectChange::is_stop),
+    let yields = |queued: &QueuedChange| {
+        if planted("queue-refuses-stop") {
+            false
+        } else if is_plain_stop(queued) {
+            derived.changes.iter().all(|change| *change == ObjectChange::Stop(None))
+        } else {
+            derived.changes.iter().all(ObjectChange::is_stop)
+        }
     };
     for (_, change) in attempt.directory.queue(at).filter(|(_, change)| !yields(change)) {
         if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {

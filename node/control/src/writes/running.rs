@@ -20,9 +20,10 @@ pub(super) fn explain(shared: &Shared, at: &EnvironmentRef, error: WriteError) -
     let holds = shared.access.adoption.holds.lock();
     let hold = holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held);
     let progress = progress(rollout, hold.map(|hold| hold.reason.as_str()), directory.ticks());
-    let step = match rollout.state == RolloutState::Paused {
-        true => Some(OperatorStep::Resume),
-        false => rollout.policy.confirm.then_some(OperatorStep::Advance),
+    let step = if rollout.state == RolloutState::Paused {
+        Some(OperatorStep::Resume)
+    } else {
+        rollout.policy.confirm.then_some(OperatorStep::Advance)
     };
     let fact =
         format!("{at} is rolling out version {version}{}, which {progress}", author.unwrap_or_default());

@@ -235,9 +235,10 @@ fn confirm(
     let _ = write!(io::stderr(), "This is done to the live cluster. Begin? [y/N] ");
     let mut answer = String::new();
     let read = io::stdin().read_line(&mut answer);
-    match read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes") {
-        true => Ok(()),
-        false => Err(CommandError::local("nothing was done: you did not agree")),
+    if read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes") {
+        Ok(())
+    } else {
+        Err(CommandError::local("nothing was done: you did not agree"))
     }
 }
 

@@ -122,9 +122,10 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
             issuer.is_for_people = client_id.is_some();
             issuer.audience = client_id.or(audience).unwrap_or_default();
             issuer.consoles = consoles;
-            issuer.scopes = match scopes.is_empty() && issuer.is_for_people {
-                true => vec!["email".to_owned(), "profile".to_owned()],
-                false => scopes.into_iter().filter(|scope| scope != "openid").collect(),
+            issuer.scopes = if scopes.is_empty() && issuer.is_for_people {
+                vec!["email".to_owned(), "profile".to_owned()]
+            } else {
+                scopes.into_iter().filter(|scope| scope != "openid").collect()
             };
             issuer.valid_for_ms = expires.map_or(0, millis);
             issuer.contact = contact.unwrap_or_default();

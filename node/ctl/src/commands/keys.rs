@@ -226,9 +226,10 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 ));
             }
             if client_key && !public {
-                let readable = match targets.is_empty() {
-                    true => format!("all rules of {environment}"),
-                    false => format!("the rules of {} in {environment}", clean(&targets.join(", "))),
+                let readable = if targets.is_empty() {
+                    format!("all rules of {environment}")
+                } else {
+                    format!("the rules of {} in {environment}", clean(&targets.join(", ")))
                 };
                 warn_of_public_access(output, &readable);
                 if targets.is_empty() || !job || !no_history {

@@ -192,9 +192,10 @@ impl ChangedMembers {
 
 impl View for ChangedMembers {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        match self.validate_only {
-            true => writeln!(to, "valid: {}; nothing was changed. The members would be:", self.done)?,
-            false => writeln!(to, "{}", self.done)?,
+        if self.validate_only {
+            writeln!(to, "valid: {}; nothing was changed. The members would be:", self.done)?
+        } else {
+            writeln!(to, "{}", self.done)?
         }
         for rule in &self.overridden {
             writeln!(to, "warning: overridden by --force: {}", clean(rule))?;

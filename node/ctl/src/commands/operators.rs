@@ -296,10 +296,14 @@ fn listed(operators: Vec<WithLastUse<Operator>>) -> impl View {
         ),
         ("ROLE", |row, _| row.item.role()),
         ("PROJECTS", |row, _| row.item.scope()),
-        ("CREATED", |row, now_ms| match row.item.configured {
-            true => "configured".into(),
-            false if row.item.partial => "?".into(),
-            false => age(now_ms, row.item.created_at_ms),
+        ("CREATED", |row, now_ms| {
+            if row.item.configured {
+                "configured".into()
+            } else if row.item.partial {
+                "?".into()
+            } else {
+                age(now_ms, row.item.created_at_ms)
+            }
         }),
         (
             "EXPIRES",

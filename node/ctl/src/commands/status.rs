@@ -100,9 +100,10 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
         _ => None,
     };
     // A node that knows no members has nothing to add.
-    let overview = match status.nodes.is_empty() {
-        true => Overview { status, ..Overview::default() },
-        false => overview(client, status).await,
+    let overview = if status.nodes.is_empty() {
+        Overview { status, ..Overview::default() }
+    } else {
+        overview(client, status).await
     };
     output.show(&overview)?;
     code.map_or(Ok(()), |code| Err(Exit::Code(code)))

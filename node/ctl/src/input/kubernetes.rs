@@ -64,9 +64,10 @@ pub(super) fn list(resources: &[String]) -> String {
 /// The one flag set in a resource or a list of them. `None` if the text is not a resource.
 pub(super) fn flag_set(json: &str) -> Result<Option<String>, ResourceError> {
     let Some(root) = Resource::parse(json) else { return Ok(None) };
-    let resources = match root.items.is_empty() {
-        true => vec![root],
-        false => root.items.iter().filter_map(|item| Resource::parse(item.get())).collect(),
+    let resources = if root.items.is_empty() {
+        vec![root]
+    } else {
+        root.items.iter().filter_map(|item| Resource::parse(item.get())).collect()
     };
     let with_flags: Vec<_> = resources.iter().filter(|resource| resource.flag_set().is_some()).collect();
     match with_flags[..] {

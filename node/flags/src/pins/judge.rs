@@ -255,10 +255,14 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
         // A target that the rollout has added goes with it, and must not take the stop along.
         let goes_back = writer.takes_rollout_back() && !planted("abort-needs-the-added-target");
         let has_served_targets = served.iter().any(|it| it.targets(&pin.id).eq(sent.targets(&pin.id)));
-        let stop = stop.map(|stop| match goes_back {
-            true => Arc::new(stop.with_targets_of(sent, &pin.id)),
-            false if has_served_targets => Arc::new(stop.in_version(sent, &pin.id)),
-            false => stop,
+        let stop = stop.map(|stop| {
+            if goes_back {
+                Arc::new(stop.with_targets_of(sent, &pin.id))
+            } else if has_served_targets {
+                Arc::new(stop.in_version(sent, &pin.id))
+            } else {
+                stop
+            }
         });
         let misses =
             |stop: &Stop| stop.misses(sent, &pin.id) || displaces(writer, served, sent, &pin.id, stop);

@@ -76,10 +76,8 @@ impl Admission {
     pub(crate) fn charge(&self, entry: &Entry, sender: Sender<'_>, purpose: Purpose) -> Verdict {
         let load = self.0.shedder.load(entry.class);
         let request = Request { peer: entry.peer, sender, purpose, load };
-        let decision = match planted("ignore-limits") {
-            true => Ok(Turn::default()),
-            false => self.0.limits.admit(&request),
-        };
+        let decision =
+            if planted("ignore-limits") { Ok(Turn::default()) } else { self.0.limits.admit(&request) };
         let verdict = match &decision {
             Ok(turn) => Verdict { delay: turn.wait, result: Ok(()) },
             Err(refused) => self.refuse(entry, &request.sender, *refused),

@@ -66,9 +66,10 @@ impl Denied {
     fn add_until(&mut self, client: DeniedClient, project: Option<Name>, until: u64) -> bool {
         let first = DeniedClient { key: client.key, ..DeniedClient::default() };
         let of_key = self.0.range(first..).take_while(|(it, _)| it.key == client.key);
-        let client = match self.0.contains_key(&client) || of_key.count() < MAX_PER_KEY {
-            true => client,
-            false => client.among_others(),
+        let client = if self.0.contains_key(&client) || of_key.count() < MAX_PER_KEY {
+            client
+        } else {
+            client.among_others()
         };
         if let Some(known) = self.0.get_mut(&client) {
             known.until = until.max(known.until);

@@ -329,10 +329,12 @@ impl AgentRecord {
     }
 
     pub(super) fn laggard(&self) -> LaggingClient {
-        let (has, obstacle) = match self.has_unlisted_laggard {
-            _ if self.is_ahead => (self.serves.unwrap_or(0), AHEAD),
-            true => (0, "it is a client of the agent at this address, and is missing or late"),
-            false => (self.serves.unwrap_or(0), "it is an agent, and has not reported it"),
+        let (has, obstacle) = if self.is_ahead {
+            (self.serves.unwrap_or(0), AHEAD)
+        } else if self.has_unlisted_laggard {
+            (0, "it is a client of the agent at this address, and is missing or late")
+        } else {
+            (self.serves.unwrap_or(0), "it is an agent, and has not reported it")
         };
         LaggingClient { has, obstacle: obstacle.to_owned(), ..LaggingClient::default() }
     }

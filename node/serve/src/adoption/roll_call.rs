@@ -174,10 +174,13 @@ fn still_refused(mut refused: Vec<Missing>, seen: &[Seen], missing: &[Missing]) 
     }
     for Seen { answer, key, sighting } in seen {
         let place = (*key, sighting.address_hash);
-        let is_over = |it: &Missing| match it.answer == *answer {
-            // The node has taken this refusal from an edge, after the client had come.
-            true => it.client_count() > 0 && sighting.ago_ms < it.absence.ended_ago_ms,
-            false => sighting.ago_ms < it.absence.ended_ago_ms.saturating_add(SKEW_MS),
+        let is_over = |it: &Missing| {
+            if it.answer == *answer {
+                // The node has taken this refusal from an edge, after the client had come.
+                it.client_count() > 0 && sighting.ago_ms < it.absence.ended_ago_ms
+            } else {
+                sighting.ago_ms < it.absence.ended_ago_ms.saturating_add(SKEW_MS)
+            }
         };
         if last.get(&place).is_some_and(is_over) {
             last.remove(&place);

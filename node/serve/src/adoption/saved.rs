@@ -132,9 +132,10 @@ impl SavedKey {
             is_canary: ledger.is_canary,
             visits,
             overflowed_for_ms: registry.overflowed_until.saturating_sub(now),
-            crowded_for_ms: match ledger.is_crowded(now) {
-                true => REFUSED_MS,
-                false => registry.crowded_until.saturating_sub(now),
+            crowded_for_ms: if ledger.is_crowded(now) {
+                REFUSED_MS
+            } else {
+                registry.crowded_until.saturating_sub(now)
             },
             refusals: refusals.collect(),
         }

@@ -158,9 +158,10 @@ impl Operator {
 /// The actor in audit records. A configured operator's name contains its id already.
 impl fmt::Display for Operator {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.configured {
-            true => f.write_str(&self.token.name),
-            false => f.write_str(&actor(&self.token.name, self.id())),
+        if self.configured {
+            f.write_str(&self.token.name)
+        } else {
+            f.write_str(&actor(&self.token.name, self.id()))
         }
     }
 }

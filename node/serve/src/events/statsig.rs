@@ -64,9 +64,12 @@ impl Destination for Statsig {
             .header("statsig-api-key", key)
             .header("statsig-event-count", chunk.events)
             .body(chunk.content);
-        forward::post(request, async |response| match is_web_page(&response) {
-            true => Delivery::Failed(A_WEB_PAGE.to_owned()),
-            false => forward::classify(response.status()),
+        forward::post(request, async |response| {
+            if is_web_page(&response) {
+                Delivery::Failed(A_WEB_PAGE.to_owned())
+            } else {
+                forward::classify(response.status())
+            }
         })
         .await
     }

@@ -226,9 +226,10 @@ impl AgentStream {
                 let project = &self.reader.environment.project;
                 let patch = self.patch.take();
                 let bytes = patch.as_ref().map_or(bytes, |patch| patch.frame.len() as u64);
-                let permit = match change.has_document() {
-                    true => admission.deliver(project, bytes).await,
-                    false => admission.deliver_copy(project, bytes).await,
+                let permit = if change.has_document() {
+                    admission.deliver(project, bytes).await
+                } else {
+                    admission.deliver_copy(project, bytes).await
                 };
                 let permit = permit.map_err(AccessError::from)?;
                 let (message, document) = change.next_parts();

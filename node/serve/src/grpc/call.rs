@@ -70,9 +70,10 @@ impl listener::Handler for Calls {
         from: Origin,
         request: Request<B>,
     ) -> impl Future<Output = Response<Self::Body>> + Send + 'static + use<B> {
-        match is_from_browser(&request) {
-            true => Either::Left(web::respond(self.clone(), from, request).boxed()),
-            false => Either::Right(self.call(from, request).map(|result| result.map(EitherBody::Left))),
+        if is_from_browser(&request) {
+            Either::Left(web::respond(self.clone(), from, request).boxed())
+        } else {
+            Either::Right(self.call(from, request).map(|result| result.map(EitherBody::Left)))
         }
     }
 }
@@ -430,9 +431,10 @@ impl Caller<'_> {
 /// Empty names mean the key's own project and environment.
 fn check_environment(own: &EnvironmentRef, project: &str, environment: &str) -> Result<(), DeniedError> {
     let means = |given: &str, own: &str| given.is_empty() || given == own;
-    match means(project, own.project.as_str()) && means(environment, own.environment.as_str()) {
-        true => Ok(()),
-        false => Err(DeniedError::OtherEnvironment),
+    if means(project, own.project.as_str()) && means(environment, own.environment.as_str()) {
+        Ok(())
+    } else {
+        Err(DeniedError::OtherEnvironment)
     }
 }
 

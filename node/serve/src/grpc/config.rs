@@ -77,9 +77,10 @@ pub(super) async fn get_config(caller: &Caller<'_>, body: Bytes) -> Result<Respo
     let look = || async {
         let (visible, stamp) = access.look(&consistency, &reader).await?;
         let served = visible.served().ok_or_else(|| status::nothing_published(&reader.environment))?;
-        let document = match visible.has_same_payload(Held::Version(request.since_version)) {
-            true => None,
-            false => encoder.encode(&visible, served, request.since_version, access).await?,
+        let document = if visible.has_same_payload(Held::Version(request.since_version)) {
+            None
+        } else {
+            encoder.encode(&visible, served, request.since_version, access).await?
         };
         let served = served.clone();
         Ok::<_, Status>((visible, served, stamp, document))
@@ -289,9 +290,10 @@ impl DocumentEncoder {
         access: &Access,
     ) -> Result<Option<EncodedDocument>, Status> {
         let renderings = &access.renderings;
-        let is_newer = match planted("hand-out-older") {
-            true => served.release.version != client_version,
-            false => served.release.version > client_version,
+        let is_newer = if planted("hand-out-older") {
+            served.release.version != client_version
+        } else {
+            served.release.version > client_version
         };
         if !is_newer {
             return Ok(None);

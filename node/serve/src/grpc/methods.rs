@@ -89,11 +89,14 @@ impl Handler {
 
 pub(super) async fn read_body(body: impl RequestBody) -> Result<Bytes, Status> {
     let body = Limited::new(body, PREFIX_BYTES + MAX_SDK_REQUEST_BYTES).collect().await;
-    let body = body.map_err(|error| match error.is::<LengthLimitError>() {
-        true => Status::out_of_range(format!(
-            "the message is too large: send {MAX_SDK_REQUEST_BYTES} bytes at most"
-        )),
-        false => Status::from_error(error),
+    let body = body.map_err(|error| {
+        if error.is::<LengthLimitError>() {
+            Status::out_of_range(format!(
+                "the message is too large: send {MAX_SDK_REQUEST_BYTES} bytes at most"
+            ))
+        } else {
+            Status::from_error(error)
+        }
     })?;
     Ok(body.to_bytes())
 }

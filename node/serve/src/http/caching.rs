@@ -40,12 +40,13 @@ impl Caching {
         let (max_age_s, stale_s) = (max_age.as_secs(), stale_if_error.as_secs());
         // The client revalidates each time, at the cost of a 304.
         let private = format!("private, max-age=0, stale-if-error={stale_s}");
-        let newest = match shared {
+        let newest = if *shared {
             // While the nodes respond, a cached config is at most twice `max_age` old.
-            true => format!(
+            format!(
                 "public, max-age={max_age_s}, stale-while-revalidate={max_age_s}, stale-if-error={stale_s}"
-            ),
-            false => private.clone(),
+            )
+        } else {
+            private.clone()
         };
         let scope = if *shared { "public" } else { "private" };
         let value = |text| HeaderValue::try_from(text).expect("words and numbers are header text");

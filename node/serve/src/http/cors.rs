@@ -24,9 +24,10 @@ impl Cors {
     /// `None` if there are no origins.
     pub fn new(origins: &[WebOrigin]) -> Option<Self> {
         let origins: Vec<_> = origins.iter().map(|origin| origin.0.clone()).collect();
-        match origins.contains(&ALL) {
-            true => Some(Self::AnyOrigin),
-            false => (!origins.is_empty()).then_some(Self::Origins(origins)),
+        if origins.contains(&ALL) {
+            Some(Self::AnyOrigin)
+        } else {
+            (!origins.is_empty()).then_some(Self::Origins(origins))
         }
     }
 

@@ -13,9 +13,10 @@ pub fn bind(address: SocketAddr) -> io::Result<TcpListener> {
 fn with<T>(address: SocketAddr, bind: impl Fn(SocketAddr) -> io::Result<T>) -> io::Result<T> {
     bind(address).or_else(|error| {
         let lacks_ipv6 = Errno::from_io_error(&error) == Some(Errno::AFNOSUPPORT);
-        match lacks_ipv6 && address.ip() == Ipv6Addr::UNSPECIFIED {
-            true => bind((Ipv4Addr::UNSPECIFIED, address.port()).into()),
-            false => Err(error),
+        if lacks_ipv6 && address.ip() == Ipv6Addr::UNSPECIFIED {
+            bind((Ipv4Addr::UNSPECIFIED, address.port()).into())
+        } else {
+            Err(error)
         }
     })
 }

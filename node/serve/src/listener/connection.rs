@@ -246,10 +246,12 @@ impl<S: Handler> ConnectionContext<S> {
             Ok(()) => Ok(()),
             Err(error) => {
                 tracing::debug!(error, "a connection ended early");
-                match is_late {
-                    true => Err(Reason::RequestLate),
-                    false if state.guard.is_flooded() || is_abuse(&*error) => Err(Reason::Protocol),
-                    false => Ok(()),
+                if is_late {
+                    Err(Reason::RequestLate)
+                } else if state.guard.is_flooded() || is_abuse(&*error) {
+                    Err(Reason::Protocol)
+                } else {
+                    Ok(())
                 }
             }
         }

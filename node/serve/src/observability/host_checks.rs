@@ -157,10 +157,10 @@ fn latency(nodes: &[NodeFacts<'_>]) -> Vec<Diagnosis> {
         Some(profile) => format!("set raft.profile to \"{}\" on every node, or {nearer}", profile.name()),
         None => format!("no raft.profile is made for this distance: {nearer}"),
     };
-    vec![match 2 * whole_ms >= lease_ms {
-        true => Subject::Latency
-            .needs_human(format!("{seen}: a leader that needs this way loses its lease"), advice),
-        false => Subject::Latency.warning(seen, advice),
+    vec![if 2 * whole_ms >= lease_ms {
+        Subject::Latency.needs_human(format!("{seen}: a leader that needs this way loses its lease"), advice)
+    } else {
+        Subject::Latency.warning(seen, advice)
     }]
 }
 

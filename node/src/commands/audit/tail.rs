@@ -94,9 +94,10 @@ impl Reader {
     async fn newest(&self) -> Result<(Cursor, Vec<AuditRecord>), Error> {
         let limit = self.command.limit;
         let mut records = self.list(None, (limit + 1).min(PAGE_SIZE)).await?.records;
-        let cursor = match records.len() > limit as usize {
-            true => Cursor::after(&records.remove(0)),
-            false => records.first().map(Cursor::before).unwrap_or_default(),
+        let cursor = if records.len() > limit as usize {
+            Cursor::after(&records.remove(0))
+        } else {
+            records.first().map(Cursor::before).unwrap_or_default()
         };
         Ok((cursor, records))
     }

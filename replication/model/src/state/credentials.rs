@@ -74,9 +74,10 @@ impl State {
                 self.require_quota_capacity(&old)?;
             }
         }
-        let earlier = match self.directory.state_version() >= ROTATIONS_STATE_VERSION {
-            true => old.predecessors().take(MAX_EARLIER_KEYS).collect(),
-            false => Vec::new(),
+        let earlier = if self.directory.state_version() >= ROTATIONS_STATE_VERSION {
+            old.predecessors().take(MAX_EARLIER_KEYS).collect()
+        } else {
+            Vec::new()
         };
         let new = SdkKey {
             hash: successor.hash,

@@ -56,9 +56,12 @@ impl State {
         let mut changed = Vec::new();
         for node in nodes {
             if undrain == self.directory.fleet.drained.contains_key(&node) {
-                self.edit_row(RowKey::Drained(node), changes, |directory| match undrain {
-                    true => drop(directory.fleet.drained.remove_mut(&node)),
-                    false => directory.fleet.drained.insert_mut(node, by.time_ms),
+                self.edit_row(RowKey::Drained(node), changes, |directory| {
+                    if undrain {
+                        directory.fleet.drained.remove_mut(&node);
+                    } else {
+                        directory.fleet.drained.insert_mut(node, by.time_ms);
+                    }
                 });
                 changed.push(node);
             }

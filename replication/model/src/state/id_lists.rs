@@ -204,9 +204,10 @@ impl State {
 /// The ids that a change really adds and removes.
 fn effect(ids: &BTreeSet<IdHash>, change: &IdListChange) -> (BTreeSet<IdHash>, Vec<IdHash>) {
     let wanted: BTreeSet<IdHash> = change.added.iter().collect();
-    let removed = match change.replace {
-        true => ids.difference(&wanted).copied().collect(),
-        false => change.removed.iter().filter(|hash| ids.contains(hash) && !wanted.contains(hash)).collect(),
+    let removed = if change.replace {
+        ids.difference(&wanted).copied().collect()
+    } else {
+        change.removed.iter().filter(|hash| ids.contains(hash) && !wanted.contains(hash)).collect()
     };
     (&wanted - ids, removed)
 }

@@ -59,9 +59,10 @@ impl State {
             } else {
                 let number = self.next_number(at, changes);
                 // The reminder of an adopted pin tells of that pin's change.
-                let pin = match pin.is_reminder && pin.version > 0 {
-                    true => pin,
-                    false => Pin { version, time_ms, last_publisher: last_publisher.clone(), ..pin },
+                let pin = if pin.is_reminder && pin.version > 0 {
+                    pin
+                } else {
+                    Pin { version, time_ms, last_publisher: last_publisher.clone(), ..pin }
                 };
                 self.put_pin(at, number, pin, changes);
             }

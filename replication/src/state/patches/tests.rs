@@ -224,9 +224,12 @@ fn patch_that_makes_other_bytes_is_damage() {
     let [base, wanted, other] = [1, 2, 3].map(|edit| Document::seal(Format::Json, document(0, edit).into()));
     let frame = patch::make(&base.open().unwrap(), &other.open().unwrap()).unwrap();
     for frame in [frame.clone(), frame.slice(..frame.len() - 1)] {
-        let read = |digest: &Digest| match *digest == base.digest {
-            true => Ok(Stored::whole(wire::encode_document(&base))),
-            false => Ok(Stored { form: Form::Patch { base: base.digest }, bytes: frame.clone() }),
+        let read = |digest: &Digest| {
+            if *digest == base.digest {
+                Ok(Stored::whole(wire::encode_document(&base)))
+            } else {
+                Ok(Stored { form: Form::Patch { base: base.digest }, bytes: frame.clone() })
+            }
         };
         let source = Source { path: Path::new("snapshot"), read: &read, last: &LastRebuilt::default() };
         assert!(source.plain(&wanted.digest).unwrap_err().is_damage());

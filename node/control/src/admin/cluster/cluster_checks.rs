@@ -133,13 +133,13 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             (!stale.is_empty()).then(|| format!("node {} {is} stale", list(&stale))),
         ];
         let facts = Vec::from_iter(facts.into_iter().flatten()).join(", and ");
-        let advice = match silent.is_empty() {
-            true => "stop no other voter until it has caught up",
-            false if silent.iter().any(|id| may_be_recovered(seen.reports, *id)) => KEEP_IT,
-            false => {
-                "start it again, or repair its network if it runs. If it is gone permanently, follow `meridian \
-                 help replace-a-lost-node`"
-            }
+        let advice = if silent.is_empty() {
+            "stop no other voter until it has caught up"
+        } else if silent.iter().any(|id| may_be_recovered(seen.reports, *id)) {
+            KEEP_IT
+        } else {
+            "start it again, or repair its network if it runs. If it is gone permanently, follow `meridian \
+             help replace-a-lost-node`"
         };
         Subject::Quorum.needs_human(format!("no further voter may be lost: {facts}"), advice)
     } else {

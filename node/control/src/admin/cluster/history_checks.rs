@@ -21,9 +21,10 @@ pub(super) async fn diagnoses(handle: &Handle, reports: &[NodeReport]) -> Vec<(E
 fn diagnosis(history: HistorySize) -> Option<(EnvironmentRef, Diagnosis)> {
     let seen = format!("{history} has one of the largest histories");
     let at = history.at?;
-    let advice = match history.is_deleted {
-        true => format!("`meridian env purge {at}` removes it permanently"),
-        false => format!("`meridian env set {at} --keep-releases 10` shortens it permanently"),
+    let advice = if history.is_deleted {
+        format!("`meridian env purge {at}` removes it permanently")
+    } else {
+        format!("`meridian env set {at} --keep-releases 10` shortens it permanently")
     };
     Some((at, Subject::Disk.warning(seen, advice)))
 }

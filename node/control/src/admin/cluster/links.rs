@@ -80,10 +80,11 @@ fn lost_leader(seen: &ClusterFacts<'_>, far: &NodeReport, status: &NodeStatus) -
     if !seen.is_left_behind(status) || !status.ready || !status.read_only.is_empty() {
         return None;
     }
-    let is_lost = match far.voter {
-        true => !reaches(seen, leader, far) || !reaches(seen, status, seen.report(leader.node_id)?),
+    let is_lost = if far.voter {
+        !reaches(seen, leader, far) || !reaches(seen, status, seen.report(leader.node_id)?)
+    } else {
         // A learner pings no peer, so only the leader can report on it.
-        false => leader.followers.contains(&far.node_id) && !reaches(seen, leader, far),
+        leader.followers.contains(&far.node_id) && !reaches(seen, leader, far)
     };
     is_lost.then_some(leader.node_id)
 }

@@ -39,15 +39,16 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
     let has_majority = 2 * voters().filter(|report| report.status.is_ok()).count() > voters().count();
     let findings = reports.iter().filter_map(|report| {
         let id = report.node_id;
-        let removal = match has_majority {
+        let removal = if has_majority {
             // A recovered node that is still cut off looks like any other silent node.
-            true => format!(
+            format!(
                 ". While its whole region is down, `meridian drain --region REGION` lets rollouts continue without \
                  it. If someone has run `meridian recover` on it, keep it, and follow `meridian help \
                  MeridianTwoHistories`. If it is gone permanently, begin with `meridian member remove {id}`, and \
                  follow `meridian help replace-a-lost-node`"
-            ),
-            false => String::new(),
+            )
+        } else {
+            String::new()
         };
         Some(match &report.status {
             Err(problem) if may_be_recovered(reports, id) => {

@@ -24,15 +24,16 @@ pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
 /// The text has no time, because a drill compares the problems before and after its fault.
 fn stale(status: &NodeStatus) -> Diagnosis {
     let id = status.node_id;
-    match status.ready {
-        true => Subject::Staleness.needs_human(
+    if status.ready {
+        Subject::Staleness.needs_human(
             format!("node {id} is stale, so its clients may be missing changes"),
             "if its lag falls, it is catching up: wait. Otherwise look at its log, its disk and its link to the leader",
-        ),
-        false => Subject::Staleness.warning(
+        )
+    } else {
+        Subject::Staleness.warning(
             format!("node {id} is stale, and not ready yet"),
             "wait; if this does not change for minutes, look at its log",
-        ),
+        )
     }
 }
 

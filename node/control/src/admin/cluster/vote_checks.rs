@@ -28,12 +28,13 @@ pub(super) fn votes(reports: &[NodeReport]) -> Vec<Diagnosis> {
     findings.extend(majorities.map(|(region, votes)| {
         let told = format!("region {region} holds {votes} of {voters}{REGION_MAJORITY}");
         // A single region is a choice. With nodes in other regions, the votes are misplaced.
-        match reports.iter().any(|report| report.member.region != **region) {
-            true => Subject::Votes.needs_human(
+        if reports.iter().any(|report| report.member.region != **region) {
+            Subject::Votes.needs_human(
                 told,
                 "spread the votes over three regions, so that any one may go. A small third voter is enough: `meridian help two-regions`",
-            ),
-            false => Subject::Votes.warning(told, "add nodes in two more regions if its loss is to be survived"),
+            )
+        } else {
+            Subject::Votes.warning(told, "add nodes in two more regions if its loss is to be survived")
         }
     }));
     problems_or(findings, || {

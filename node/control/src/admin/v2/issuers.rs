@@ -195,19 +195,21 @@ fn address(what: &str, given: &str) -> Result<String, Status> {
     let refused = |why| Status::invalid_argument(format!("{what} is refused, because {why}"));
     let url = safe_url(&text(what, given.to_owned())?).map_err(refused)?;
     // A semicolon would end the path of a cookie.
-    match given.contains(['?', '#', ';', ' ']) {
-        true => Err(refused("it has `?`, `#`, `;` or a space")),
-        false => Ok(url.into()),
+    if given.contains(['?', '#', ';', ' ']) {
+        Err(refused("it has `?`, `#`, `;` or a space"))
+    } else {
+        Ok(url.into())
     }
 }
 
 fn text(what: &str, given: String) -> Result<String, Status> {
     let fits = (1..=MAX_TEXT_BYTES).contains(&given.len()) && given.trim() == given;
-    match fits && !given.chars().any(char::is_control) {
-        true => Ok(given),
-        false => Err(Status::invalid_argument(format!(
+    if fits && !given.chars().any(char::is_control) {
+        Ok(given)
+    } else {
+        Err(Status::invalid_argument(format!(
             "{what} needs 1 to {MAX_TEXT_BYTES} bytes, with no control character and no space at the ends"
-        ))),
+        )))
     }
 }
 

@@ -133,9 +133,10 @@ async fn describe_release(
     };
     let load = async { stored_document(caller, &release).await.ok() };
     let key = (release.format, release.digest);
-    let review = match has_readers(directory, at, release.format) {
-        true => caller.access().reviews.review(at, key, REVIEW_PATIENCE, load).await.ok(),
-        false => Some(Default::default()),
+    let review = if has_readers(directory, at, release.format) {
+        caller.access().reviews.review(at, key, REVIEW_PATIENCE, load).await.ok()
+    } else {
+        Some(Default::default())
     };
     response.faults_pending = review.is_none();
     let listed = response.base.get_or_insert_default();

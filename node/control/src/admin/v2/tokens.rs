@@ -40,9 +40,12 @@ pub(super) async fn describe_operators(
         Some(Selection::Project(project)) => {
             let project = known_project(caller, &project)?;
             each_operator(caller, |token, configured| {
-                let describe = || match sees_token(caller, token) {
-                    true => describe(token, configured),
-                    false => describe_in_part(token, configured, &project),
+                let describe = || {
+                    if sees_token(caller, token) {
+                        describe(token, configured)
+                    } else {
+                        describe_in_part(token, configured, &project)
+                    }
                 };
                 [token.role, Role::Reader]
                     .into_iter()

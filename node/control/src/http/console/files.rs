@@ -73,9 +73,10 @@ impl File {
             Some("svg") => "image/svg+xml",
             _ => "text/javascript; charset=utf-8",
         };
-        let plain = match name.ends_with(".html") {
-            true => Bytes::from(text.replace("\"files/BUILD/", &format!("\"files/{}/", *BUILD))),
-            false => Bytes::from(text),
+        let plain = if name.ends_with(".html") {
+            Bytes::from(text.replace("\"files/BUILD/", &format!("\"files/{}/", *BUILD)))
+        } else {
+            Bytes::from(text)
         };
         let digest = Digest::of(&plain);
         Self { name, media_type, digest, plain, gzip: OnceLock::new(), zstd: OnceLock::new() }

@@ -304,12 +304,17 @@ fn switches(sent: &Index, served: &[Arc<Index>], pins: &[Numbered]) -> Vec<Named
         if states().all(|state| state != Some(!is_on)) || states().any(|state| state.is_none()) {
             return None;
         }
-        let change = match is_inverted(sent, &object.id) {
-            true if is_switched_here(&object.id, pins) => return None,
-            true => ObjectChange::Switch(is_on),
-            false if is_on => return None,
-            false if object.is_stopped => ObjectChange::Stop(None),
-            false => ObjectChange::Switch(false),
+        let change = if is_inverted(sent, &object.id) {
+            if is_switched_here(&object.id, pins) {
+                return None;
+            }
+            ObjectChange::Switch(is_on)
+        } else if is_on {
+            return None;
+        } else if object.is_stopped {
+            ObjectChange::Stop(None)
+        } else {
+            ObjectChange::Switch(false)
         };
         Some(NamedChange { name: object.id.to_string(), change })
     };

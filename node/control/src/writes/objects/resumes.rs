@@ -242,9 +242,10 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
             Some(value) => format!("all users still get {}", Shown(&value.json)),
             None => "it stays off".to_owned(),
         };
-        let text = match pin.was_off_at_source && attempt.directory.follows_mirror(at) {
-            true => format!("{state}, because the mirror's source has it off"),
-            false => format!("{state}, because it was last published so; {}", enable_hint(attempt, id)),
+        let text = if pin.was_off_at_source && attempt.directory.follows_mirror(at) {
+            format!("{state}, because the mirror's source has it off")
+        } else {
+            format!("{state}, because it was last published so; {}", enable_hint(attempt, id))
         };
         warnings.push(Finding::warning(rule::STOP_STILL_OFF, text));
     }

@@ -157,9 +157,10 @@ pub(super) fn describe_stops(
         let is_repeat = directory.pins(at).any(|(_, pin)| pin.id == **id && pin.stop.is_some());
         if **change == ObjectChange::Stop(None) && !is_repeat && is_inverted(&draft.newest.new, id) {
             // An older cluster refuses a stop with a value.
-            let way = match is_upgraded {
-                true => stop.replace("VALUE", "true"),
-                false => format!("`meridian flag enable {at} {} --now --reason TEXT`", as_argument(id)),
+            let way = if is_upgraded {
+                stop.replace("VALUE", "true")
+            } else {
+                format!("`meridian flag enable {at} {} --now --reason TEXT`", as_argument(id))
             };
             let text = format!(
                 "a kill-switch stops something while it is on, and this switches it off: for on, use {way}"

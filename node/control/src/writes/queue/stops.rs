@@ -63,9 +63,10 @@ pub(in crate::writes) fn overtake(
     let Write { at, options, .. } = attempt.write;
     let intents = BTreeMap::from_iter(ids.iter().zip(changes.iter().map(ObjectChange::intent)));
     // An alert repeats its stop while the flag's correction waits. That correction cannot undo the stop.
-    let repeated = match options.is_automatic && draft.changed.is_empty() {
-        true => attempt.pins().writer(Origin::Objects).binding_stops(&attempt.pins().all()),
-        false => Vec::new(),
+    let repeated = if options.is_automatic && draft.changed.is_empty() {
+        attempt.pins().writer(Origin::Objects).binding_stops(&attempt.pins().all())
+    } else {
+        Vec::new()
     };
     let is_in_the_way = |object: &&QueuedObject| {
         matches!(intents.get(&object.id), Some(Intent::Off | Intent::Stop))

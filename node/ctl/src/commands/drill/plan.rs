@@ -149,9 +149,10 @@ fn peers(nodes: &[Node], node: u64, from: &[String]) -> Result<Vec<u64>, String>
         targets.extend(nodes.iter().map(|node| node.id));
     }
     targets.remove(&node);
-    match targets.is_empty() {
-        true => Err(format!("node {node} has no peer to be cut off from")),
-        false => Ok(targets.into_iter().collect()),
+    if targets.is_empty() {
+        Err(format!("node {node} has no peer to be cut off from"))
+    } else {
+        Ok(targets.into_iter().collect())
     }
 }
 

@@ -112,11 +112,14 @@ mod tests {
                 commands += 1;
                 commands > failures
             };
-            let outcome = match works() && is_good {
-                true => InstallOutcome::Applied,
-                false if !has_old_file => InstallOutcome::RejectedFirst(String::new()),
-                false if works() => InstallOutcome::Rejected(String::new()),
-                false => InstallOutcome::RejectedLikeOld(String::new()),
+            let outcome = if works() && is_good {
+                InstallOutcome::Applied
+            } else if !has_old_file {
+                InstallOutcome::RejectedFirst(String::new())
+            } else if works() {
+                InstallOutcome::Rejected(String::new())
+            } else {
+                InstallOutcome::RejectedLikeOld(String::new())
             };
             attempts.record(&first, &outcome, false, now);
             assert!(!attempts.is_due(&first, now) && attempts.is_due(&second, now));

@@ -15,9 +15,10 @@ pub(super) struct Content {
 
 impl Serialize for Content {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
-        match DocumentFormat::from_proto(self.format).is_some_and(DocumentFormat::is_opaque) {
-            true => serializer.serialize_str(&String::from_utf8_lossy(&self.bytes)),
-            false => embedded(&self.bytes, serializer),
+        if DocumentFormat::from_proto(self.format).is_some_and(DocumentFormat::is_opaque) {
+            serializer.serialize_str(&String::from_utf8_lossy(&self.bytes))
+        } else {
+            embedded(&self.bytes, serializer)
         }
     }
 }

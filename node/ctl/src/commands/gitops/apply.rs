@@ -345,9 +345,10 @@ impl Applier<'_> {
                 is_outdated = true;
                 problems.push(check::outdated(format!("the limit of {} was changed", limit.project)));
             }
-            match problems.is_empty() {
-                true => rest.limits.push_back(limit),
-                false => self.ledger.add(Item::limit(&limit.project), problems),
+            if problems.is_empty() {
+                rest.limits.push_back(limit)
+            } else {
+                self.ledger.add(Item::limit(&limit.project), problems)
             }
         }
         for _ in 0..rest.deletions.len() {

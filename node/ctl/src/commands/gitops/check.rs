@@ -107,9 +107,10 @@ async fn of_release(
     }
     if let Some(rollout) = state.running(&name) {
         let message = format!("{name} has a running rollout of {rollout}");
-        let way_on = match state.is_paused(&name) {
-            true => format!("`meridian rollout resume {name} --reason TEXT` ends its pause"),
-            false => "`meridian apply DIR --wait` waits for it".to_owned(),
+        let way_on = if state.is_paused(&name) {
+            format!("`meridian rollout resume {name} --reason TEXT` ends its pause")
+        } else {
+            "`meridian apply DIR --wait` waits for it".to_owned()
         };
         let hint = &format!("{way_on}, and `meridian rollout abort {name} --reason TEXT` rolls it back");
         problems.push(problem(

@@ -28,9 +28,12 @@ const MAX_BYTES: usize = 256 << 10;
 /// Diffs two named documents.
 pub(crate) fn unified(format: Option<DocumentFormat>, from: (&str, &[u8]), to: (&str, &[u8])) -> String {
     let sorts = format != Some(DocumentFormat::Json);
-    let lines = |document: &[u8]| match format.is_some_and(DocumentFormat::is_opaque) {
-        true => visible(document),
-        false => formatted(document, sorts),
+    let lines = |document: &[u8]| {
+        if format.is_some_and(DocumentFormat::is_opaque) {
+            visible(document)
+        } else {
+            formatted(document, sorts)
+        }
     };
     similar::TextDiff::configure()
         .timeout(DIFF_TIMEOUT)

@@ -66,12 +66,17 @@ impl WithoutFile {
             let from_there = state.environments.range(prefix.clone()..);
             for (name, head) in from_there.take_while(|(name, _)| name.starts_with(&prefix)) {
                 applied += usize::from(state.has_source(name) || with_file.contains(name));
-                let prune = match state.has_source(name) {
-                    _ if with_file.contains(name) => continue,
-                    false => Prune::KeepsUnapplied,
-                    true if chosen.contains(name) => Prune::KeepsChosen,
-                    true if state.has_pins(name) => Prune::KeepsPinned,
-                    true => Prune::Deletes,
+                if with_file.contains(name) {
+                    continue;
+                }
+                let prune = if !state.has_source(name) {
+                    Prune::KeepsUnapplied
+                } else if chosen.contains(name) {
+                    Prune::KeepsChosen
+                } else if state.has_pins(name) {
+                    Prune::KeepsPinned
+                } else {
+                    Prune::Deletes
                 };
                 if prune == Prune::Deletes {
                     match new_documents.get_mut(&(project, &head.digest)).filter(|count| **count > 0) {

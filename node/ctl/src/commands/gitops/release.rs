@@ -251,9 +251,10 @@ pub(super) async fn plan(
         }
     }
     let is_abort_alone = aborts.is_some_and(|abort| abort.suffices);
-    let undoes = match is_abort_alone {
-        true => Undoes::default(),
-        false => Undoes::of(client, state, &candidate, &history, &dry_run).await?,
+    let undoes = if is_abort_alone {
+        Undoes::default()
+    } else {
+        Undoes::of(client, state, &candidate, &history, &dry_run).await?
     };
     // The plan shows these pins itself.
     let warnings = response.warnings.iter().filter(|it| !dry_run.is_reverted || it.rule != rule::PIN_ENDED);

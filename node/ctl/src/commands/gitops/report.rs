@@ -76,10 +76,7 @@ impl PlanView<'_> {
             writeln!(text)?;
         }
         for list in lists {
-            match has_space(&text) {
-                true => self.list(list, now_ms, &mut text)?,
-                false => left_out += 1,
-            }
+            if has_space(&text) { self.list(list, now_ms, &mut text)? } else { left_out += 1 }
         }
         to.write_all(&text)?;
         if left_out > 0 {
@@ -156,9 +153,10 @@ pub(super) fn unused_over(name: &str) -> String {
 }
 
 fn creation(name: &str) -> String {
-    match name.contains('/') {
-        true => format!("creates the environment {name} (needs an admin)"),
-        false => format!("creates the project {name} (needs a cluster admin)"),
+    if name.contains('/') {
+        format!("creates the environment {name} (needs an admin)")
+    } else {
+        format!("creates the project {name} (needs a cluster admin)")
     }
 }
 
@@ -166,9 +164,10 @@ fn creation(name: &str) -> String {
 fn stops(pins: &[Stop], overrides: &Overrides, now_ms: u64) -> impl Iterator<Item = String> {
     Stop::lines(pins, now_ms).map(|(line, pins)| {
         let id = &pins[0].id;
-        let flag = match pins.iter().all(|pin| pin.taken_back) && !overrides.is_over(id) {
-            true => format!("{} --again", verb(overrides.again)),
-            false => over(id, overrides),
+        let flag = if pins.iter().all(|pin| pin.taken_back) && !overrides.is_over(id) {
+            format!("{} --again", verb(overrides.again))
+        } else {
+            over(id, overrides)
         };
         format!("{line}; the file undoes that\n{flag}")
     })

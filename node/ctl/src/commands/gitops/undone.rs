@@ -127,12 +127,11 @@ impl Ledger {
         // A script has to learn of an unknown outcome before all else.
         problems.sort_by_key(|problem| (problem.error.code != Kind::OutcomeUnknown, problem.cause));
         let Some(Problem { error, .. }) = problems.first() else { return Ok(()) };
-        let text = match output.is_text() {
-            true => self.text(&problems),
-            false => {
-                let failure = Failure { error, undone: self.entries.iter().collect() };
-                clean_json(&serde_json::to_string(&failure).expect("strings and numbers are always JSON"))
-            }
+        let text = if output.is_text() {
+            self.text(&problems)
+        } else {
+            let failure = Failure { error, undone: self.entries.iter().collect() };
+            clean_json(&serde_json::to_string(&failure).expect("strings and numbers are always JSON"))
         };
         // A closed stderr cannot be reported anywhere.
         let _ = writeln!(io::stderr().lock(), "{text}");

@@ -160,9 +160,10 @@ fn show(at: &EnvironmentName, outcome: Outcome, always: bool, output: Output) {
         changed_lists,
     };
     let _ = output.show(&line(report, |report, _| {
-        let mut text = match report.released {
-            true => format!("published {at} version {version}"),
-            false => format!("{at} is unchanged at version {version}"),
+        let mut text = if report.released {
+            format!("published {at} version {version}")
+        } else {
+            format!("{at} is unchanged at version {version}")
         };
         for (what, names) in [
             ("switched off", &report.switched_off),

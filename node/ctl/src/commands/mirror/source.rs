@@ -324,9 +324,10 @@ fn gunzip(packed: &[u8], max_bytes: usize) -> Result<Vec<u8>, Failure> {
 }
 
 fn parse_url(address: &str, vendor: &Vendor) -> Result<Url, CommandError> {
-    let url = match address.contains("://") {
-        true => Url::parse(address).ok(),
-        false => std::path::absolute(address).ok().and_then(|path| Url::from_file_path(path).ok()),
+    let url = if address.contains("://") {
+        Url::parse(address).ok()
+    } else {
+        std::path::absolute(address).ok().and_then(|path| Url::from_file_path(path).ok())
     };
     match url
         .filter(|url| ["http", "https"].contains(&url.scheme()) || vendor.schemes.contains(&url.scheme()))

@@ -109,9 +109,10 @@ pub(super) async fn send(
     }
     // A staged stop has not reached most clients yet, and `--wait` follows it.
     let is_stop = change.is_stop && !has_warning(&change, rule::STOP_UNFORCED);
-    let arrival = match is_stop && !validate_only && change.queued.is_none() && change.blocks_for_ms == 0 {
-        true => Some(Arrival::of(client, at, version, wait.requested().is_some()).await),
-        false => None,
+    let arrival = if is_stop && !validate_only && change.queued.is_none() && change.blocks_for_ms == 0 {
+        Some(Arrival::of(client, at, version, wait.requested().is_some()).await)
+    } else {
+        None
     };
     let mut report = Report::new(change, &objects, arrival);
     if report.change.is_stop && !is_stop && wait.requested().is_some() {

@@ -22,10 +22,14 @@ const TEST_OF_TRUE: &str = r#""stop""#;
 const MAX_CHOICES: usize = 20;
 
 pub(super) static STOPPING: Stopping = Stopping {
-    position: |flag, is_on| match is_on {
-        false => Position::Off,
-        true if read(flag).is_some() => Position::Stopped,
-        true => Position::On,
+    position: |flag, is_on| {
+        if !is_on {
+            Position::Off
+        } else if read(flag).is_some() {
+            Position::Stopped
+        } else {
+            Position::On
+        }
     },
     gives,
     safe_value: |_, flag| safe_value(flag),

@@ -56,10 +56,12 @@ pub(super) fn has_holdout(index: &Index, spec: &Object) -> bool {
 /// Statsig sends a launched gate as disabled, with the default `true`.
 fn position(spec: &Members<'_>, is_on: bool) -> Position {
     let is_launched = || find(spec, DEFAULT).is_some_and(|default| default.text() == "true");
-    match is_on {
-        true => Position::On,
-        false if is_launched() && find(spec, STOP_RECORD).is_none() => Position::Off,
-        false => Position::Stopped,
+    if is_on {
+        Position::On
+    } else if is_launched() && find(spec, STOP_RECORD).is_none() {
+        Position::Off
+    } else {
+        Position::Stopped
     }
 }
 

@@ -122,10 +122,12 @@ fn read_dependencies(source: &Source<'_>, flag: &mut Flag) {
         let id = Type::Feature.id(&parent);
         let is_nested = source.index.references_from(&id).iter().any(|it| it.to.starts_with("feature/"));
         let variants = dependency.member("variants").and_then(texts).unwrap_or_default();
-        let state = match dependency.member("enabled").is_some_and(Node::is_false) {
-            true => "is off".to_owned(),
-            false if variants.is_empty() => "is on".to_owned(),
-            false => format!("gives {}", variants.iter().map(|it| word(it)).collect::<Vec<_>>().join(" or ")),
+        let state = if dependency.member("enabled").is_some_and(Node::is_false) {
+            "is off".to_owned()
+        } else if variants.is_empty() {
+            "is on".to_owned()
+        } else {
+            format!("gives {}", variants.iter().map(|it| word(it)).collect::<Vec<_>>().join(" or "))
         };
         let parent = word(&parent);
         if is_nested || source.index.get(&id).is_none() {

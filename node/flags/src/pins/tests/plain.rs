@@ -99,9 +99,10 @@ fn move_items() -> Result<(), String> {
             };
             accepted += usize::from(written.is_some());
             let now = item(environment.served());
-            let is_right = match returns || goes_back {
-                true => now.is_none() || now == item(&first) || environment.has_warned,
-                false => now == item(&first) && !environment.has_warned,
+            let is_right = if returns || goes_back {
+                now.is_none() || now == item(&first) || environment.has_warned
+            } else {
+                now == item(&first) && !environment.has_warned
             };
             if !is_right {
                 return Err(format!("{id} in {lists:?}"));

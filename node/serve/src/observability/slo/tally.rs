@@ -139,9 +139,10 @@ impl Tally {
             return add(answers);
         }
         let mut projects = self.0.projects.write();
-        match projects.len() < bounds::MAX_PROJECTS {
-            true => add(projects.entry(project.clone()).or_default()),
-            false => add(&self.0.others),
+        if projects.len() < bounds::MAX_PROJECTS {
+            add(projects.entry(project.clone()).or_default())
+        } else {
+            add(&self.0.others)
         }
     }
 

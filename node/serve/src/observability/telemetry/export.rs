@@ -117,9 +117,10 @@ impl ShouldSample for RequestSampler {
     ) -> SamplingResult {
         let parent = parent.map(|parent| parent.span().span_context().clone());
         let is_sampled = parent.as_ref().is_some_and(|parent| parent.is_sampled());
-        let decision = match *kind == SpanKind::Server || is_sampled {
-            true => SamplingDecision::RecordAndSample,
-            false => SamplingDecision::Drop,
+        let decision = if *kind == SpanKind::Server || is_sampled {
+            SamplingDecision::RecordAndSample
+        } else {
+            SamplingDecision::Drop
         };
         let trace_state = parent.map(|parent| parent.trace_state().clone()).unwrap_or_default();
         SamplingResult { decision, attributes: Vec::new(), trace_state }

@@ -217,12 +217,12 @@ impl RequestState {
         let (why, context) = match self.sampled() {
             Some(Sampled { why, context, .. }) => (*why, context.clone()),
             None => {
-                let why = match has_failed {
-                    true => SamplingReason::Failed,
-                    false if took >= self.inner.slow_after && !self.waits.load(Ordering::Relaxed) => {
-                        SamplingReason::Slow
-                    }
-                    false => return,
+                let why = if has_failed {
+                    SamplingReason::Failed
+                } else if took >= self.inner.slow_after && !self.waits.load(Ordering::Relaxed) {
+                    SamplingReason::Slow
+                } else {
+                    return;
                 };
                 if !self.inner.may_report() {
                     return;

@@ -68,9 +68,10 @@ async fn respond(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     if request.seen_ms() > newest_ms(&visible) {
         // The client has seen a node that is ahead of this one, Statsig itself, or the cluster before a restore.
         if access.checker.catch_up_unless_stale().await.is_err() {
-            return match request.holds_values() {
-                true => Ok(StatusCode::NO_CONTENT.into_response()),
-                false => Err(Refusal::soon("this node may be missing a change that the client has seen")),
+            return if request.holds_values() {
+                Ok(StatusCode::NO_CONTENT.into_response())
+            } else {
+                Err(Refusal::soon("this node may be missing a change that the client has seen"))
             };
         }
         visible = access.look_now(&reader, 0).await?.0;

@@ -106,9 +106,10 @@ async fn respond(
 ) -> Result<Response, Refusal> {
     let reader = evaluation::admit(call).await?;
     let is_posted = call.head.method == Method::POST;
-    let context = match is_posted {
-        true => evaluation::read(body, MAX_CONTEXT_BYTES).await.map_err(refuse)?,
-        false => Bytes::copy_from_slice(call.head.uri.query().unwrap_or_default().as_bytes()),
+    let context = if is_posted {
+        evaluation::read(body, MAX_CONTEXT_BYTES).await.map_err(refuse)?
+    } else {
+        Bytes::copy_from_slice(call.head.uri.query().unwrap_or_default().as_bytes())
     };
     let access = &call.context.access;
     let served = served(&access.look_now(&reader, 0).await?.0)?.clone();

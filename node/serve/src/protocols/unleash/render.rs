@@ -207,9 +207,10 @@ impl Shape {
 
     fn selects(&self, feature: &Feature<'_>) -> bool {
         let is_in_project = feature.project.as_deref().is_some_and(|project| self.projects.contains(project));
-        let has_name = match self.is_one_feature() {
-            true => feature.name == self.name_prefix,
-            false => feature.name.starts_with(&self.name_prefix),
+        let has_name = if self.is_one_feature() {
+            feature.name == self.name_prefix
+        } else {
+            feature.name.starts_with(&self.name_prefix)
         };
         (self.projects.is_empty() || is_in_project) && has_name
     }

@@ -125,9 +125,10 @@ async fn download(
     let is_uncached = uncached.is_some();
     let url = uncached.unwrap_or(url);
     // Other hosts get neither the key nor the operator's headers.
-    let request = match url.origin() == source.url().origin() {
-        true => source.request(Method::GET, url, &[(API_KEY, source.key)]),
-        false => source.request_elsewhere(url)?,
+    let request = if url.origin() == source.url().origin() {
+        source.request(Method::GET, url, &[(API_KEY, source.key)])
+    } else {
+        source.request_elsewhere(url)?
     };
     let request = if is_uncached { request } else { request.header(RANGE, format!("bytes={offset}-")) };
     let response = send(request).await?;

@@ -51,7 +51,7 @@ impl Part {
 ///
 /// Runs before clap, because replacing clap's `help` would also remove it from every subcommand.
 pub(crate) fn requested_topic() -> Option<String> {
-    let [_, command, topic] = Vec::from_iter(std::env::args_os()).try_into().ok()?;
+    let [_, command, topic] = std::env::args_os().collect::<Vec<_>>().try_into().ok()?;
     let is_topic = command == "help" && topic != "help" && Cli::command().find_subcommand(&topic).is_none();
     is_topic.then(|| topic.to_string_lossy().into_owned())
 }
@@ -72,7 +72,7 @@ fn section<'a>(page: &'a str, anchor: &str) -> Option<&'a str> {
 }
 
 pub(crate) fn topics() -> String {
-    let mut pages = Vec::from_iter(PAGES.iter().filter_map(|page| Some((Part::of(page)?, page))));
+    let mut pages: Vec<_> = PAGES.iter().filter_map(|page| Some((Part::of(page)?, page))).collect();
     pages.sort_by_key(|(part, page)| (*part, TUTORIALS.iter().position(|name| *name == page.name)));
     let mut list = "Topics for `meridian help TOPIC`".to_owned();
     for part in pages.chunk_by(|a, b| a.0 == b.0) {
@@ -106,11 +106,12 @@ mod tests {
     #[test]
     fn topics_begin_with_tutorials_and_tasks() {
         let topics = topics();
-        let parts = Vec::from_iter(topics.split("\n\n").skip(1).map(|part| part.split_once(":\n").unwrap()));
-        let titles = Vec::from_iter(parts.iter().map(|(title, _)| *title));
+        let parts: Vec<_> =
+            topics.split("\n\n").skip(1).map(|part| part.split_once(":\n").unwrap()).collect();
+        let titles: Vec<_> = parts.iter().map(|(title, _)| *title).collect();
         assert_eq!(titles, ["Tutorials", "Tasks", "Guides", "Operations", "Reference", "Alerts"]);
         let tutorials = parts[0].1.lines().filter_map(|line| line.split_whitespace().next());
-        assert_eq!(Vec::from_iter(tutorials), TUTORIALS);
+        assert_eq!(tutorials.collect::<Vec<_>>(), TUTORIALS);
         assert!(parts[1].1.contains("restore-a-backup.md") && parts[3].1.contains("releases.md"), "{topics}");
         assert!(parts[4].1.contains("errors.md") && !topics.contains("ARCHITECTURE.md"), "{topics}");
     }

@@ -14,7 +14,7 @@ use futures::FutureExt as _;
 use http_body_util::BodyExt as _;
 use meridian_proto::config::config_service_server::{ConfigService, ConfigServiceServer};
 use meridian_proto::config::*;
-use meridian_serve::grpc::{self, Backend, Metrics, Services};
+use meridian_serve::grpc::{Backend, Metrics, Services};
 use meridian_serve::http;
 use meridian_serve::http::heads::Heads;
 use meridian_serve::listener::{Handler, Origin};
@@ -192,7 +192,7 @@ fn objects_with_shared_condition_take_linear_memory() {
         });
         let condition = json!({"type": "pass_gate", "targetValue": "x".repeat(1_000 * gates)});
         let project =
-            json!({"feature_gates": Value::from_iter(specs), "condition_map": {"c": condition}}).to_string();
+            json!({"feature_gates": specs.collect::<Value>(), "condition_map": {"c": condition}}).to_string();
         let work = || {
             let index =
                 std::sync::Arc::new(formats::index(meridian_model::Format::Statsig, project.into()).unwrap());

@@ -98,5 +98,5 @@ pub fn quoted_id(id: &str) -> String {
         _ if c == ' ' || c.is_ascii_graphic() || c.is_alphanumeric() => c.to_string(),
         _ => c.encode_utf16(&mut [0; 2]).iter().map(|unit| format!("\\u{unit:04x}")).collect(),
     };
-    format!("\"{}\"", String::from_iter(id.chars().map(escaped)))
+    format!("\"{}\"", id.chars().map(escaped).collect::<String>())
 }

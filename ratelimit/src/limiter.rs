@@ -252,7 +252,7 @@ impl<N: Hash + Eq, K: Hash + Eq + Copy> Limiter<N, K> {
             *parent = hash.hash_one((*parent, member));
             Some(*parent)
         };
-        let tenants = Vec::from_iter(members.iter().scan(limit, below));
+        let tenants: Vec<_> = members.iter().scan(limit, below).collect();
         // The clients of one key or address have no tenant above them that could exceed its share.
         Path { limit, yields: yields && tenants.len() > 1, tenants, allowance }
     }

@@ -157,7 +157,7 @@ impl Handle {
                 }
             }
         });
-        Box::pin(FuturesUnordered::from_iter(calls))
+        Box::pin(calls.collect::<FuturesUnordered<_>>())
     }
 
     /// Sets the handler of [`Self::adoption`], once. It must do its work off Raft's thread.

@@ -32,13 +32,13 @@ impl NoSpace {
 
 impl fmt::Display for NoSpace {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let nodes = Vec::from_iter(self.nodes.iter().map(u64::to_string)).join(", ");
+        let nodes = self.nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(", ");
         write!(
             f,
             "the disk of node {nodes} has space only for emergency changes, such as kill switches and rollbacks. "
         )?;
         if !self.histories.is_empty() {
-            let histories = Vec::from_iter(self.histories.iter().map(HistorySize::to_string)).join(", ");
+            let histories = self.histories.iter().map(HistorySize::to_string).collect::<Vec<_>>().join(", ");
             write!(f, "The largest histories are {histories}. ")?;
         }
         f.write_str(

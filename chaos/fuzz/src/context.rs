@@ -14,7 +14,7 @@ pub fn read(input: &[u8]) {
     crate::wire::statsig_user(&[b"\0", input].concat());
 
     // The input as a text, and the input as JSON, are the neighbours of a text that has any units of UTF-16.
-    let mut units = Vec::from_iter(input.chunks_exact(2).map(|it| u16::from_be_bytes([it[0], it[1]])));
+    let mut units: Vec<_> = input.chunks_exact(2).map(|it| u16::from_be_bytes([it[0], it[1]])).collect();
     units.push(0xd83d);
     let mut escaped = String::new();
     for unit in &units {

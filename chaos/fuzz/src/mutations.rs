@@ -46,7 +46,7 @@ fn run(name: &str, random_seed: u64, goes_on: impl Fn(u64) -> bool) {
     let (_, target) = TARGETS.into_iter().find(|(known, _)| *known == name).expect("the target exists");
     let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("seeds").join(name);
     let files = fs::read_dir(&directory).unwrap();
-    let mut seeds = Vec::from_iter(files.map(|file| fs::read(file.unwrap().path()).unwrap()));
+    let mut seeds: Vec<_> = files.map(|file| fs::read(file.unwrap().path()).unwrap()).collect();
     seeds.sort();
     let mut random = Rng::with_seed(random_seed);
     let mut inputs = 0;

@@ -59,7 +59,7 @@ fn variant(document: &[u8], context: &Value, mut budget: Budget) -> Result<Strin
     let engine = Engine::new(document).unwrap();
     let mut user = User::new(context.as_object().unwrap().clone(), 0);
     let results = engine.evaluate(&mut user, &mut budget).into_iter();
-    let mut names = Vec::from_iter(results.map(|(_, result)| Ok(result?.variant.unwrap().name.clone())));
+    let mut names: Vec<_> = results.map(|(_, result)| Ok(result?.variant.unwrap().name.clone())).collect();
     assert_eq!(names.pop().unwrap().as_deref(), Ok("true"), "{NEIGHBOUR}");
     names.swap_remove(0)
 }
@@ -118,7 +118,7 @@ fn rules_that_multiply_fail_within_the_full_budget() {
     // Stops doubling in time, and leaves a value whose text has hundreds of megabytes.
     let huge = json!({"reduce": [vec![0; 17], [accumulator, accumulator], "\u{1}".repeat(200)]});
     let whole = json!({"var": ""});
-    let mut context = Context::from_iter((0..1_000).map(|index| (format!("k{index}"), json!(1))));
+    let mut context: Context = (0..1_000).map(|index| (format!("k{index}"), json!(1))).collect();
     context.insert("items".to_owned(), vec![1; 3_000].into());
     for (what, rule) in [
         ("wraps", over_items(wrapped)),
@@ -151,7 +151,11 @@ fn unleash_constraints_that_multiply_fail_alone() {
         let enabled = bounded(expected, || {
             let engine = unleash::Engine::new(document.as_bytes()).unwrap();
             let user = unleash::User::new(Context::from_iter([("plan".to_owned(), plan.into())]));
-            Vec::from_iter(engine.enabled(&user, &mut Budget::full()).iter().map(|toggle| toggle.name))
+            engine
+                .enabled(&user, &mut Budget::full())
+                .iter()
+                .map(|toggle| toggle.name)
+                .collect::<Vec<_>>()
                 .join(" ")
         });
         assert_eq!(enabled, expected);

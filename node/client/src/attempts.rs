@@ -189,7 +189,7 @@ impl<'a> Call<'a> {
             None => Some(format!("{label}: {why}")),
         };
         let others = self.notes.iter().filter_map(describe).take(MAX_REPORTED_ENDPOINTS);
-        Vec::from_iter(quorum.map(str::to_owned).into_iter().chain(others)).join("; ")
+        quorum.map(str::to_owned).into_iter().chain(others).collect::<Vec<_>>().join("; ")
     }
 
     /// A node's report of a lost quorum, if the call has tried every node and none says otherwise. A node that is only

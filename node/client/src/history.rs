@@ -83,7 +83,7 @@ impl Client {
     async fn compare(&self, ask: Ask) -> Vec<History> {
         let pool = &self.caller.pool;
         pool.look_up(Instant::now() + HEAD_START).await;
-        let answers = self.answers(&Vec::from_iter(pool.peers()), ask).await;
+        let answers = self.answers(&pool.peers().collect::<Vec<_>>(), ask).await;
         let latest = answers.iter().filter_map(|answer| answer.continued_at).max();
         let mut histories = BTreeMap::<u64, Vec<Endpoint>>::new();
         let mut superseded = Vec::new();

@@ -31,7 +31,7 @@ pub(crate) async fn before_others(
         let round_trip = peer.timeouts().round_trip();
         sleep(HEAD_START + round_trip).await;
         let others = pool.peers().filter(|other| !Arc::ptr_eq(other, peer));
-        FuturesUnordered::from_iter(others.map(start)).any(|it| ready(matches!(it, Ok(Ok(Ok(())))))).await
+        others.map(start).collect::<FuturesUnordered<_>>().any(|it| ready(matches!(it, Ok(Ok(Ok(())))))).await
     };
     tokio::select! {
         biased;

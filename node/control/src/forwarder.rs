@@ -97,7 +97,7 @@ fn system_roots() -> Arc<str> {
                 BASE64_STANDARD.encode(root)
             )
         });
-        Roots { pem: String::from_iter(blocks).into(), read_at: Instant::now() }
+        Roots { pem: blocks.collect::<String>().into(), read_at: Instant::now() }
     };
     let mut roots = ROOTS.lock();
     roots.take_if(|roots| roots.read_at.elapsed() >= KEPT_FOR);

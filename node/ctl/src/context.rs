@@ -119,7 +119,7 @@ impl Contexts {
             entries => entries.map_err(|error| cannot("read", &folder, &error))?,
         };
         let name = |entry: fs::DirEntry| entry.file_name().to_str()?.strip_suffix(".toml")?.parse().ok();
-        let mut names = Vec::from_iter(entries.flatten().filter_map(name));
+        let mut names: Vec<_> = entries.flatten().filter_map(name).collect();
         names.sort();
         Ok(names)
     }

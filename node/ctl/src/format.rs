@@ -22,7 +22,7 @@ fn parser_of(formats: &'static [DocumentFormat]) -> impl TypedValueParser<Value 
 pub(crate) fn file_endings() -> String {
     let own = DocumentFormat::KNOWN.iter().map(|format| format.file_ending());
     let yaml = DocumentFormat::KNOWN.iter().flat_map(|format| format.yaml_endings()).copied();
-    Vec::from_iter(own.chain(yaml)).join(" or ")
+    own.chain(yaml).collect::<Vec<_>>().join(" or ")
 }
 
 pub(crate) fn serialize<S: Serializer>(format: &DocumentFormat, serializer: S) -> Result<S::Ok, S::Error> {

@@ -206,7 +206,7 @@ mod tests {
         assert_eq!(file.ids, ["user_id", "1001.0", "1002.0", "1.2E+15"].iter().collect());
         assert_eq!(file.summary(), r#"read 4 ids from ids: first "user_id", last "1.2E+15""#);
         assert_eq!(
-            Vec::from_iter(file.warnings.iter().map(|warning| warning.message.as_str())),
+            file.warnings.iter().map(|warning| warning.message.as_str()).collect::<Vec<_>>(),
             [
                 r#"line 1: "user_id" looks like the heading of a column: export without headings"#,
                 r#"line 5: "1.2E+15" looks like a rounded number: export the column as text"#,

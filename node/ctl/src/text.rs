@@ -42,7 +42,7 @@ pub fn shell_word(word: &str) -> Cow<'_, str> {
         _ if is_unsafe(c) => c.to_string().bytes().map(|byte| format!("\\x{byte:02x}")).collect(),
         _ => c.to_string(),
     };
-    Cow::Owned(format!("$'{}'", String::from_iter(word.chars().map(escaped))))
+    Cow::Owned(format!("$'{}'", word.chars().map(escaped).collect::<String>()))
 }
 
 /// Control characters, Unicode's `Bidi_Control`, and the separators of lines and paragraphs.

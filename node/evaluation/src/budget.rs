@@ -104,7 +104,7 @@ pub(crate) fn text_steps(bytes: usize) -> usize {
 
 /// Which of these costs fit into `remaining` together. The cheapest go first, so that a costly one takes no memory from them.
 pub(crate) fn affordable(costs: &[usize], mut remaining: usize) -> Vec<bool> {
-    let mut order = Vec::from_iter(0..costs.len());
+    let mut order: Vec<_> = (0..costs.len()).collect();
     order.sort_by_key(|index| costs[*index]);
     let mut fits = vec![false; costs.len()];
     for index in order {

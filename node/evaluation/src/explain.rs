@@ -309,8 +309,8 @@ impl fmt::Display for Explanation {
             writeln!(f, "{number:>3}  {sentence}\n     {result}: {because}")?;
         }
         if !self.unread.is_empty() {
-            let unread = Vec::from_iter(self.unread.iter().map(|name| short(name))).join(", ");
-            let read = Vec::from_iter(self.attributes.iter().map(|it| short(&it.name))).join(", ");
+            let unread = self.unread.iter().map(|name| short(name)).collect::<Vec<_>>().join(", ");
+            let read = self.attributes.iter().map(|it| short(&it.name)).collect::<Vec<_>>().join(", ");
             let read = if read.is_empty() { "no attribute" } else { &read };
             writeln!(f, "No rule reads {unread}. The rules read {read}.")?;
         }

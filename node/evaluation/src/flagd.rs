@@ -95,7 +95,7 @@ pub enum Failure {
 impl Engine {
     pub fn new(document: &[u8]) -> Result<Self, Unreadable> {
         let set = Set::read(document)?;
-        let outlines = Vec::from_iter(set.flags.iter().map(|listed| set::outline(listed.source)));
+        let outlines: Vec<_> = set.flags.iter().map(|listed| set::outline(listed.source)).collect();
         let mut memory_bytes = 2 * document.len() + 4 * FLAG_BYTES * set.flags.len();
         let mut flags = BTreeMap::new();
         for (listed, admitted) in set.flags.iter().zip(set.admit(outlines.iter())) {

@@ -90,10 +90,10 @@ impl Engine {
     }
 
     fn compile(published: &Document<'_>, document_bytes: usize) -> Self {
-        let features = Vec::from_iter(published.features().map(document::feature_if_enabled));
+        let features: Vec<_> = published.features().map(document::feature_if_enabled).collect();
         let used = audit::used_segments(features.iter().map(|feature| &feature.needs));
         let segments = published.segments().filter(|listed| used.contains(&listed.id));
-        let segments = Vec::from_iter(segments.map(|listed| (listed.id, document::segment(listed.source))));
+        let segments: Vec<_> = segments.map(|listed| (listed.id, document::segment(listed.source))).collect();
         let audit = Audit::new(
             features.iter().map(|feature| &feature.needs),
             segments.iter().map(|(id, segment)| (*id, &segment.needs)),
@@ -102,13 +102,13 @@ impl Engine {
         );
         let patterns =
             audit.usable_patterns().filter_map(|source| Some((source.clone(), source.compile().ok()?)));
-        let patterns = HashMap::from_iter(patterns);
-        let is_off = Vec::from_iter(features.iter().map(|feature| audit.turns_off(&feature.needs)));
+        let patterns: HashMap<_, _> = patterns.collect();
+        let is_off: Vec<_> = features.iter().map(|feature| audit.turns_off(&feature.needs)).collect();
         let features = features.into_iter().zip(is_off).map(|(compiled, is_off)| {
             let feature = if is_off { compiled.value.switched_off() } else { compiled.value };
             (compiled.needs.name, feature)
         });
-        let features = BTreeMap::from_iter(features);
+        let features: BTreeMap<_, _> = features.collect();
         let pattern_bytes: usize = patterns.values().map(Pattern::memory_bytes).sum();
         let answer_bytes: usize =
             features.iter().map(|(name, feature)| name.len() + feature.answer_bytes()).sum();

@@ -189,7 +189,7 @@ fn is_blank(value: &Value) -> bool {
 fn condition_edits<'a>(old: &'a Index, new: &'a Index) -> BTreeMap<Cow<'a, str>, Edit> {
     let [old, new] = [old, new].map(|index| {
         let map = Node::checked(index.document()).member("condition_map");
-        BTreeMap::from_iter(map.into_iter().flat_map(Node::members))
+        map.into_iter().flat_map(Node::members).collect::<BTreeMap<_, _>>()
     });
     old.into_iter()
         .filter_map(|(key, old)| new.get(&key).map(|new| (key, Edit::between(old.text(), new.text()))))
@@ -197,8 +197,12 @@ fn condition_edits<'a>(old: &'a Index, new: &'a Index) -> BTreeMap<Cow<'a, str>,
 }
 
 fn examples(ids: &[impl AsRef<str>]) -> String {
-    let shown =
-        Vec::from_iter(ids.iter().take(MAX_EXAMPLES).map(|id| Quoted(id.as_ref()).to_string())).join(", ");
+    let shown = ids
+        .iter()
+        .take(MAX_EXAMPLES)
+        .map(|id| Quoted(id.as_ref()).to_string())
+        .collect::<Vec<_>>()
+        .join(", ");
     match ids.len().saturating_sub(MAX_EXAMPLES) {
         0 => shown,
         more => format!("{shown} and {more} more"),

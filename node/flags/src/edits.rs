@@ -87,7 +87,7 @@ fn choices(name: &str, document: &Index) -> Vec<Id> {
     let wanted = slips::letters(name);
     let top_level = document.objects().iter().map(|object| (object, object.name()));
     let nested = document.all_nested().iter().map(|nested| (&nested.object, nested.last_name()));
-    let mut flags = Vec::from_iter(top_level.chain(nested).filter(|(object, _)| object.enabled.is_some()));
+    let mut flags: Vec<_> = top_level.chain(nested).filter(|(object, _)| object.enabled.is_some()).collect();
     flags.sort_by_cached_key(|(_, name)| {
         Reverse(slips::letters(name).iter().zip(&wanted).take_while(|(own, wanted)| own == wanted).count())
     });

@@ -55,7 +55,7 @@ pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
     /// Bounds the work, because each reference reads the rules of a flag. Further ones count as a launch.
     const MAX_REFERENCES: usize = 100;
     let mut seen = BTreeSet::from([id]);
-    let mut open = Vec::from_iter(index.references_to(id));
+    let mut open: Vec<_> = index.references_to(id).collect();
     for _ in 0..MAX_REFERENCES {
         let Some(reference) = open.pop() else { return false };
         let may_open = match reference.connection {
@@ -103,8 +103,8 @@ impl<'a> Compass<'a> {
     fn of_entry(&self, old: &Index, before: &Object, new: &Index, after: &Object) -> Option<Direction> {
         let flipped = flipped_booleans(&compact(old.source(before)), &compact(new.source(after)))?;
         let stops = self.pins.iter().filter(|pin| pin.stop.is_some());
-        let stopped =
-            BTreeMap::from_iter(stops.filter_map(|pin| Some((old.get(&pin.id)?.span.start, &pin.id))));
+        let stopped: BTreeMap<_, _> =
+            stops.filter_map(|pin| Some((old.get(&pin.id)?.span.start, &pin.id))).collect();
         let mut directions = Vec::new();
         // It goes by place, because a flag can have several ids or none. The texts differ only in booleans.
         let mut open = vec![(Node::of(old.source(before)), Node::of(new.source(after)), 0)];

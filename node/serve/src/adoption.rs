@@ -341,7 +341,7 @@ impl AdoptionTracker {
                 let counts = VersionUptake { question: Some(question), serves, trial: analysis, ..counts };
                 Some(self.clients.discounted(counts))
             });
-        let mut versions = Vec::from_iter(versions);
+        let mut versions: Vec<_> = versions.collect();
         if let Some(mut bytes_left) = registry_bytes {
             // The smallest come first, so that a large fleet cuts only its own lists.
             versions.sort_by_cached_key(VersionUptake::encoded_len);

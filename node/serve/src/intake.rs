@@ -185,7 +185,7 @@ impl Intake {
     /// Returns whether a sink or a vendor will get the events. An edge with a place of its own passes nothing up.
     pub async fn take(&self, at: EnvironmentRef, mut upload: Upload) -> Result<bool, IntakeError> {
         let all = self.outboxes.get_or_init(Outboxes::default);
-        let mut outboxes = Vec::from_iter(all.sink.iter().chain(all.vendors.get(&at)).cloned());
+        let mut outboxes: Vec<_> = all.sink.iter().chain(all.vendors.get(&at)).cloned().collect();
         let mut is_passed = false;
         if let Some(upstream) =
             self.upstream.as_ref().filter(|it| outboxes.is_empty() && it.may_have_place(&at))

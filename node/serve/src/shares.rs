@@ -145,7 +145,7 @@ mod tests {
     #[test]
     fn places_are_left_for_other_projects_and_for_the_cluster() {
         let places = Places::new(16);
-        let fill = |scope: &[Name]| Vec::from_iter(std::iter::from_fn(|| places.take(scope).ok()));
+        let fill = |scope: &[Name]| std::iter::from_fn(|| places.take(scope).ok()).collect::<Vec<_>>();
         let [shop, blog] = ["shop", "blog"].map(|name| [name.parse().unwrap()]);
         let taken = [fill(&shop), fill(&blog), fill(&[])];
         assert_eq!(taken.each_ref().map(Vec::len), [8, 6, 2]);

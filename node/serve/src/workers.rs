@@ -95,7 +95,7 @@ mod tests {
         let workers = Workers::new(1, 8);
         let turn = |project| Box::pin(workers.turn(project, Duration::from_secs(3_600)));
         let _running = turn(&shop).await.unwrap();
-        let mut waiting = Vec::from_iter((0..8).map(|_| turn(&shop)));
+        let mut waiting: Vec<_> = (0..8).map(|_| turn(&shop)).collect();
         assert!(waiting.iter_mut().all(|turn| turn.now_or_never().is_none()));
         assert!(turn(&shop).await.is_none());
 

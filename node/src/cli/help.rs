@@ -137,7 +137,7 @@ pub(crate) fn hide_unused_options(program: Command) -> Command {
                     global.help_heading(None).display_order(BEFORE_HELP)
                 }
             });
-            let copies = Vec::from_iter(copies);
+            let copies: Vec<_> = copies.collect();
             let mut command = command.args(copies);
             if is_hidden && !is_unused {
                 let own = command.get_after_help().map(|text| format!("{text}\n\n")).unwrap_or_default();
@@ -146,8 +146,8 @@ pub(crate) fn hide_unused_options(program: Command) -> Command {
             below(command, &path, globals)
         })
     }
-    let globals =
-        Vec::from_iter(program.get_arguments().filter(|argument| argument.is_global_set()).cloned());
+    let globals: Vec<_> =
+        program.get_arguments().filter(|argument| argument.is_global_set()).cloned().collect();
     below(program, &[], &globals)
 }
 
@@ -169,7 +169,7 @@ fn protect_examples(command: Command) -> Command {
     let protect = |line: &str| {
         if line.starts_with(' ') { line.replace(' ', &UNBREAKABLE.to_string()) } else { line.to_owned() }
     };
-    command.after_help(String::from_iter(text.split_inclusive('\n').map(protect)))
+    command.after_help(text.split_inclusive('\n').map(protect).collect::<String>())
 }
 
 #[cfg(test)]

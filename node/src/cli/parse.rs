@@ -18,9 +18,9 @@ use super::{Cli, help, tips};
 pub(crate) fn parse() -> Result<Cli, ExitCode> {
     let definition = Cli::command();
     restart_with_tidy_variables(&definition);
-    let mut words = Vec::from_iter(env::args_os());
+    let mut words: Vec<_> = env::args_os().collect();
     let names = tidy_words(&definition, &mut words);
-    let path = Vec::from_iter(names.iter().map(String::as_str));
+    let path: Vec<_> = names.iter().map(String::as_str).collect();
     let is_local = help::is_local(&path);
     let is_ignored = |argument: &Arg| {
         let is_empty = argument.get_env().and_then(env::var_os).is_some_and(|value| value.is_empty());
@@ -60,7 +60,7 @@ fn restart_with_tidy_variables(program: &Command) {
         let name = argument.get_env()?;
         Some((name, tidy_list(argument, &env::var(name).ok()?)?))
     });
-    let variables = Vec::from_iter(untidy);
+    let variables: Vec<_> = untidy.collect();
     if !variables.is_empty()
         && let Ok(own) = env::current_exe()
     {
@@ -117,7 +117,8 @@ fn is_named(option: &Arg, name: &str) -> bool {
 fn tidy_list(argument: &Arg, list: &str) -> Option<String> {
     let delimiter = argument.get_value_delimiter()?;
     let items = list.split(delimiter).map(str::trim).filter(|item| !item.is_empty());
-    Some(Vec::from_iter(items).join(&delimiter.to_string())).filter(|tidy| !tidy.is_empty() && tidy != list)
+    Some(items.collect::<Vec<_>>().join(&delimiter.to_string()))
+        .filter(|tidy| !tidy.is_empty() && tidy != list)
 }
 
 #[cfg(test)]
@@ -141,7 +142,7 @@ mod tests {
             ("object list a/b -- --endpoints=a,", "object list a/b -- --endpoints=a,", "flag list"),
         ] {
             let words =
-                |line: &str| Vec::from_iter(format!("meridian {line}").split(' ').map(OsString::from));
+                |line: &str| format!("meridian {line}").split(' ').map(OsString::from).collect::<Vec<_>>();
             let mut tidied = words(line);
             assert_eq!(tidy_words(&program, &mut tidied).join(" "), expected_path, "{line}");
             assert_eq!(tidied, words(expected));

@@ -24,7 +24,7 @@ fn possible_values(error: &clap::Error, program: &Command, path: &[&str]) -> Opt
         arguments.find(|it| !it.get_possible_values().is_empty() && missing.contains(&it.to_string()))?;
     let values = argument.get_possible_values();
     let names = values.iter().filter(|value| !value.is_hide_set()).map(|value| value.get_name());
-    Some(format!("{argument} is one of {}", Vec::from_iter(names).join(", ")))
+    Some(format!("{argument} is one of {}", names.collect::<Vec<_>>().join(", ")))
 }
 
 fn other_form(error: &clap::Error, path: &[&str]) -> Option<String> {

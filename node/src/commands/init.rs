@@ -184,8 +184,8 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
     }
     if !cluster.args.public_names.is_empty() {
         let path = directory.join(PUBLIC_NAMES_FILE);
-        let names =
-            String::from_iter(cluster.args.public_names.iter().map(|name| format!("{}\n", name.to_str())));
+        let names: String =
+            cluster.args.public_names.iter().map(|name| format!("{}\n", name.to_str())).collect();
         fs::write(&path, names).with_context(|| cannot_use(&path))?;
     }
     let mut warnings = Vec::new();

@@ -86,7 +86,7 @@ pub(super) fn start(
 /// The files hold users' attributes, and no forwarder reads them.
 fn warn_of_stranded_events(directory: &Path, outboxes: &Outboxes) {
     let relays = directory.join("relays");
-    let used = Vec::from_iter(outboxes.vendors.keys().map(|at| relays.join(at.to_string())));
+    let used: Vec<_> = outboxes.vendors.keys().map(|at| relays.join(at.to_string())).collect();
     let of_relays =
         entries(&relays).flat_map(|project| entries(&project)).filter(|spool| !used.contains(spool));
     let of_sink = outboxes.sink.is_none().then(|| directory.to_owned());

@@ -65,12 +65,12 @@ fn data_directories_of_each_release_open_whole() {
 fn records_hold_old_releases_as_patches() {
     /// The kind of a snapshot's record that is followed by a patch's digest and by that of its base.
     const PATCH: u8 = 4;
-    let records = Vec::from_iter(Record::all().into_iter().filter(|record| record.is_since([0, 4, 0])));
+    let records: Vec<_> = Record::all().into_iter().filter(|record| record.is_since([0, 4, 0])).collect();
     assert!(!records.is_empty(), "0.4.0 has no record");
     for record in records {
         let snapshots = fs::read_dir(record.directory.join("node/group-1/snapshots")).unwrap();
         let snapshots = snapshots.map(|entry| fs::File::open(entry.unwrap().path()).unwrap());
-        let snapshots = Vec::from_iter(snapshots.flat_map(|file| zstd::decode_all(file).unwrap()));
+        let snapshots: Vec<_> = snapshots.flat_map(|file| zstd::decode_all(file).unwrap()).collect();
         let backup = fs::read(record.directory.join("backup")).unwrap();
         for (file, project) in [(&snapshots, PROJECTS[0]), (&backup, PROJECTS[0]), (&backup, PROJECTS[1])] {
             let digest = |version| Digest::of(document(project, version).to_string().as_bytes()).0;

@@ -98,7 +98,7 @@ async fn statsig_streams_and_polls_share_one_compression() {
 async fn flagd_and_native_streams_come_in_gzip() {
     let node = Node::start().await;
     let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
-    let flags = Value::from_iter(names().map(|name| (name, flag.clone())));
+    let flags: Value = names().map(|name| (name, flag.clone())).collect();
     let document = json!({"flags": flags, "metadata": {"flagSetId": "web"}}).to_string();
     node.publish(Format::Flagd, &document).await;
     for selector in ["", "flagSetId=web"] {
@@ -118,7 +118,7 @@ async fn unleash_stream_in_gzip_shows_each_event_and_ends_whole() {
     let document = |first: &str| {
         let names = std::iter::once(first.to_owned()).chain(names());
         let features = names.map(|name| json!({"name": name, "enabled": true, "strategies": []}));
-        json!({"version": 2, "features": Vec::from_iter(features)}).to_string()
+        json!({"version": 2, "features": features.collect::<Vec<_>>()}).to_string()
     };
     node.publish_unleash(document("first")).await;
     let request = reqwest::Client::new().get(format!("http://{}/api/client/streaming", node.http));

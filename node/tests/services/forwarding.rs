@@ -121,7 +121,7 @@ async fn audit_has_both_addresses_behind_a_silent_link_and_from_the_console() {
     let audit =
         leader.admin().list_audit(operator(ListAuditRequest { limit: 2, ..Default::default() })).await;
     let records = audit.unwrap().into_inner().records;
-    assert_eq!(Vec::from_iter(records.iter().map(|record| &record.origin)), [FORWARDED; 2]);
+    assert_eq!(records.iter().map(|record| &record.origin).collect::<Vec<_>>(), [FORWARDED; 2]);
 
     for (project, reported) in [("blog", "192.0.2.7"), ("wiki", "not an address")] {
         let request = operator(CreateProjectRequest { project: project.to_owned(), ..Default::default() });

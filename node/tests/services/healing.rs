@@ -69,11 +69,11 @@ async fn open(node: &Node, http: &Client, last_id: &str) -> Response {
 /// A node keeps a base for deltas only if the document is large, also when compressed.
 fn document(flags: &Flags) -> String {
     let mut random = fastrand::Rng::with_seed(0);
-    let noise = String::from_iter((0..9_000).map(|_| random.alphanumeric()));
+    let noise: String = (0..9_000).map(|_| random.alphanumeric()).collect();
     let features =
         flags.iter().map(|(name, is_on)| json!({"name": name, "enabled": is_on, "strategies": []}));
     let segments = [json!({"id": 1, "name": noise, "constraints": []})];
-    json!({"version": 2, "features": Vec::from_iter(features), "segments": segments}).to_string()
+    json!({"version": 2, "features": features.collect::<Vec<_>>(), "segments": segments}).to_string()
 }
 
 #[tokio::test]

@@ -26,7 +26,7 @@ fn flag(variant: &str) -> Value {
 /// Version 1 has all flags, and each later one changes `f{version}`. Versions 5 to 8 also change `cart`.
 /// Version 9 changes more flags than a record holds.
 async fn publish_releases(node: &Node) {
-    let mut flags = Map::from_iter((0..FLAGS).map(|number| (format!("f{number}"), flag("nay"))));
+    let mut flags: Map<_, _> = (0..FLAGS).map(|number| (format!("f{number}"), flag("nay"))).collect();
     for version in 1..=RELEASES {
         flags.insert(format!("f{version}"), flag("yes"));
         match version {
@@ -122,10 +122,11 @@ async fn answers_are_equal_with_and_without_records() {
     ] {
         let answers = [history(&with, object).await, history(&without, object).await];
         for entries in &answers {
-            assert_eq!(Vec::from_iter(entries.iter().map(line)), expected, "{object}");
+            assert_eq!(entries.iter().map(line).collect::<Vec<_>>(), expected, "{object}");
             assert!(entries.iter().all(|entry| entry.before != entry.after), "{entries:?}");
         }
-        let [recorded, compared] = answers.map(|entries| Vec::from_iter(entries.into_iter().map(details)));
+        let [recorded, compared] =
+            answers.map(|entries| entries.into_iter().map(details).collect::<Vec<_>>());
         assert_eq!(recorded, compared, "{object}");
     }
     let listed = list(&with).await;
@@ -170,7 +171,7 @@ async fn small_publish_indexes_nothing_unless_its_checks_do() {
     node.publish(Format::Json, &json!({"rest": 2, "price": 10, "title": "long ".repeat(20)}).to_string())
         .await;
     assert_eq!(recorded(&node), [None, None, Some(1)]);
-    assert_eq!(Vec::from_iter(history(&node, "entry/rest").await.iter().map(line)), ["2 set", "1 added"]);
+    assert_eq!(history(&node, "entry/rest").await.iter().map(line).collect::<Vec<_>>(), ["2 set", "1 added"]);
     assert!(
         history(&node, "rest").await.iter().all(|entry| line(entry) != "2 set"),
         "`rest` is an id of its own"

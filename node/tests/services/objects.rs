@@ -73,7 +73,7 @@ fn rest_holds_other_members_and_overlong_ids() {
 
 #[test]
 fn document_past_a_bound_has_no_index() {
-    let entries = Value::from_iter((0..=MAX_OBJECTS).map(|entry| (entry.to_string(), 0)));
+    let entries: Value = (0..=MAX_OBJECTS).map(|entry| (entry.to_string(), 0)).collect();
     // The references are the product of the two lists.
     let overrides = json!({
         "feature_gates": {"g": {}}, "condition_map": {"c": {"type": "pass_gate", "targetValue": "g"}},

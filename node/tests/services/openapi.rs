@@ -51,7 +51,7 @@ async fn description_has_each_route_and_no_other() {
             None => {}
         }
     }
-    let differences = Vec::from_iter(routes.symmetric_difference(&operations));
+    let differences: Vec<_> = routes.symmetric_difference(&operations).collect();
     assert!(differences.is_empty(), "docs/reference/openapi.json and the routes differ in {differences:#?}");
     node.stop().await;
 }
@@ -67,7 +67,7 @@ async fn each_method_gets_described_status_or_405() {
             other if other.starts_with('{') => "1",
             other => other,
         });
-        let url = format!("http://{}{}", node.http, Vec::from_iter(filled).join("/"));
+        let url = format!("http://{}{}", node.http, filled.collect::<Vec<_>>().join("/"));
         for method in METHODS {
             let request = Client::new().request(method.clone(), &url).bearer_auth(KEY).timeout(DEADLINE);
             let answer = request.send().await.unwrap();

@@ -304,16 +304,16 @@ async fn first_breach(seeds: Range<u64>, bug: Option<Bug>) -> Option<String> {
     let (_node, host) = start(&files).await;
     for seed in seeds {
         let mut rng = Rng::with_seed(seed);
-        let waves = Vec::from_iter((0..rng.u8(1..=3)).map(|_| {
-            Wave {
+        let waves: Vec<_> = (0..rng.u8(1..=3))
+            .map(|_| Wave {
                 layer: rng
                     .choice([Layer::Handshake, Layer::Http1, Layer::Http1Chunked, Layer::Http2, Layer::Http2])
                     .unwrap(),
                 route: rng.choice(ROUTES).unwrap(),
                 padding_bytes: rng.choice([0, 3_000, 3_000, 30_000]).unwrap(),
                 is_whole: rng.u8(..3) == 0,
-            }
-        }));
+            })
+            .collect();
         let played = tokio::time::timeout(DEADLINE, host.play(&waves, rng)).await;
         if let Err(error) = played.unwrap_or_else(|late| Err(late.into())) {
             return Some(format!("seed {seed}: {error:#}, beside {waves:?}"));

@@ -7,14 +7,11 @@ use meridian::commands::bundle::{self, Command};
 use meridian_client::Client;
 use meridian_client::bundle::Bundle;
 use meridian_client::subscription::Source;
-use meridian_model::row::RowKey;
 use meridian_model::{Digest, KeyHash};
 use meridian_proto::admin::*;
 use meridian_proto::config::{Demand, Format, GetConfigRequest, WatchConfigRequest};
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
 use meridian_proto::flagd::{FetchAllFlagsRequest, SyncFlagsRequest};
-use meridian_proto::relay::FollowRequest;
-use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::statsig::ConfigSpecRequest;
 use meridian_testing::DEADLINE;
 use serde_json::{Value, json};
@@ -258,7 +255,7 @@ async fn targets_survive_rotation_expiry_and_reinstatement() {
     node.admin().reinstate(operator(request)).await.unwrap();
     let listed =
         node.admin().list_key_targets(operator(ListKeysRequest::default())).await.unwrap().into_inner();
-    assert_eq!(Vec::from_iter(listed.keys.iter().map(|key| key.targets.join(","))), ["", "web", "web"]);
+    assert_eq!(listed.keys.iter().map(|key| key.targets.join(",")).collect::<Vec<_>>(), ["", "web", "web"]);
     for key in [WEB, NEXT] {
         assert_payload(node.read(key).await.unwrap().document);
     }
@@ -269,7 +266,7 @@ async fn targets_survive_rotation_expiry_and_reinstatement() {
 async fn change_reports_pulled_objects_empty_targets_and_reached_keys() {
     let node = Node::start().await;
     let rules = |warnings: Vec<Finding>| {
-        Vec::from_iter(warnings.into_iter().map(|it| it.rule).filter(|rule| rule.starts_with("target/")))
+        warnings.into_iter().map(|it| it.rule).filter(|rule| rule.starts_with("target/")).collect::<Vec<_>>()
     };
     let warned = async |document: String| {
         rules(
@@ -305,7 +302,7 @@ async fn change_reports_pulled_objects_empty_targets_and_reached_keys() {
 #[tokio::test]
 async fn document_without_index_never_reaches_bound_key() {
     let huge =
-        Value::from_iter((0..=meridian_model::bounds::MAX_OBJECTS).map(|n| (n.to_string(), 0))).to_string();
+        (0..=meridian_model::bounds::MAX_OBJECTS).map(|n| (n.to_string(), 0)).collect::<Value>().to_string();
     let node = Node::serving(&huge).await;
     let assert_too_many = |status: Status| assert_eq!(refusal(&status).reason, "too-many-objects");
     assert_too_many(bind(&node, new_key(WEB, None)).await.unwrap_err());

@@ -104,7 +104,7 @@ fn kill_switch() -> WriteRequest {
 }
 
 fn entries(count: usize, value: u32) -> String {
-    format!("{{{}}}", Vec::from_iter((0..count).map(|n| format!(r#""k{n}":{value}"#))).join(","))
+    format!("{{{}}}", (0..count).map(|n| format!(r#""k{n}":{value}"#)).collect::<Vec<_>>().join(","))
 }
 
 fn rules(response: &WriteResponse) -> Vec<&str> {
@@ -335,7 +335,7 @@ async fn history_of_an_object_compares_what_releases_have_not_recorded() {
         let line = |entry: &HistoryEntry| {
             format!("{} {:?} {}", entry.release.as_ref().unwrap().version, entry.origin(), entry.change)
         };
-        pages.push(Vec::from_iter(page.entries.iter().map(line)));
+        pages.push(page.entries.iter().map(line).collect::<Vec<_>>());
         (request.before_version, request.object) = (page.next_before_version, page.id);
         if request.before_version == 0 {
             break;

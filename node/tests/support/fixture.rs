@@ -57,7 +57,7 @@ impl Fixture {
             let cluster = Cluster::start(&["--regions", "solo"]);
             // A slow machine misses its service levels.
             let policy = "rollout policy set slow --stages solo --bake 1h --guard service-level=off";
-            cluster.meridian(&Vec::from_iter(policy.split(' '))).ok();
+            cluster.meridian(&policy.split(' ').collect::<Vec<_>>()).ok();
             cluster
         })
     }
@@ -102,7 +102,7 @@ impl Fixture {
 
 impl Operator {
     pub(crate) fn run(&self, line: &str) -> CommandOutput {
-        meridian_with(&self.variables(), &Vec::from_iter(self.words(line).iter().map(String::as_str)))
+        meridian_with(&self.variables(), &self.words(line).iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     pub(crate) fn start(&self, line: &str) -> Process {
@@ -120,7 +120,7 @@ impl Operator {
         let words = self.words(line);
         let path = file.path().to_str().unwrap();
         let words = words.iter().map(|word| if word == "FILE" { path } else { word });
-        meridian_with(&self.variables(), &Vec::from_iter(words))
+        meridian_with(&self.variables(), &words.collect::<Vec<_>>())
     }
 
     fn words(&self, line: &str) -> Vec<String> {

@@ -72,7 +72,7 @@ impl ManualCluster {
     }
 
     pub(crate) fn endpoints(&self) -> String {
-        Vec::from_iter(self.nodes.iter().map(|node| node.listen.grpc.to_string())).join(",")
+        self.nodes.iter().map(|node| node.listen.grpc.to_string()).collect::<Vec<_>>().join(",")
     }
 
     /// Runs a command as the operator; any node may answer.

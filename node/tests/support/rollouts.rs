@@ -52,7 +52,7 @@ impl<'a> Case<'a> {
     /// Returns when the version is published.
     pub(crate) fn publish_and_wait(&self, document: &Value) -> Process {
         let (file, endpoints) =
-            (file(document.to_string()), Vec::from_iter(self.cluster.grpc.values().cloned()).join(","));
+            (file(document.to_string()), self.cluster.grpc.values().cloned().collect::<Vec<_>>().join(","));
         let variables =
             [("MERIDIAN_ENDPOINTS", &*endpoints), ("MERIDIAN_TOKEN", &self.cluster.operator_token)];
         let line = ["publish", &self.name, file.path().to_str().unwrap(), "--format", "json", "--wait"];

@@ -24,7 +24,7 @@ struct Release {
 fn releases() -> Vec<Release> {
     let rows = GUIDE.lines().skip_while(|line| !line.starts_with("| release | commit |")).skip(2);
     let release = |row: &'static str| {
-        let cells = Vec::from_iter(row.trim_matches('|').split('|').map(str::trim));
+        let cells: Vec<_> = row.trim_matches('|').split('|').map(str::trim).collect();
         let is_hash = |text: &&str| text.len() >= 7 && text.chars().all(|c| c.is_ascii_hexdigit());
         Release {
             number: cells[0],

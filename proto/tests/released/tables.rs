@@ -34,7 +34,7 @@ fn type_belongs_to_at_most_one_format() {
 #[test]
 fn console_knows_every_switch() {
     let is_unusual = |of_type: &Type| of_type.switch().is_some_and(|it| Some(it) != Type::Entry.switch());
-    let unusual = Vec::from_iter(Type::NAMED.into_iter().filter(is_unusual));
+    let unusual: Vec<_> = Type::NAMED.into_iter().filter(is_unusual).collect();
     assert_eq!(unusual, [Type::Flag], "add the switch to node/control/page/flags/text.js");
 }
 

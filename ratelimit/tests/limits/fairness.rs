@@ -75,7 +75,7 @@ async fn run(chain: &Chain, clients: &[Client], seconds: u64, seed: u64) -> Vec<
     let first = |(index, client): (usize, &Client)| {
         Reverse((Duration::from_secs_f64(client.begins_s) + pause(client), index))
     };
-    let mut due = BinaryHeap::from_iter(clients.iter().enumerate().map(first));
+    let mut due: BinaryHeap<_> = clients.iter().enumerate().map(first).collect();
     let mut outcomes = vec![Outcome::default(); clients.len()];
     let began = Instant::now();
     let mut addresses = 1 << 24..;
@@ -108,8 +108,8 @@ fn fair_rates(clients: &[Client], members: &[usize], level: usize, mut rate: f64
         return members.iter().for_each(|member| due[*member] = rate);
     }
     let demand = |tenant: &[usize]| tenant.iter().map(|member| clients[*member].per_s).sum::<f64>();
-    let mut tenants =
-        Vec::from_iter(members.chunk_by(|a, b| clients[*a].path[level] == clients[*b].path[level]));
+    let mut tenants: Vec<_> =
+        members.chunk_by(|a, b| clients[*a].path[level] == clients[*b].path[level]).collect();
     tenants.sort_by(|a, b| demand(a).total_cmp(&demand(b)));
     for (index, tenant) in tenants.iter().enumerate() {
         let share = demand(tenant).min(rate / (tenants.len() - index) as f64);
@@ -130,7 +130,7 @@ async fn each_client_gets_its_max_min_share() {
         }
         clients.sort_by_key(|client| client.path);
         let mut due = vec![0.0; clients.len()];
-        fair_rates(&clients, &Vec::from_iter(0..clients.len()), 0, RATE, &mut due);
+        fair_rates(&clients, &(0..clients.len()).collect::<Vec<_>>(), 0, RATE, &mut due);
 
         let chain = chain(Options { total: quota(), ..Options::default() });
         // The burst and the allowances are used up first.
@@ -155,7 +155,7 @@ async fn light_client_is_never_refused_beside_floods() {
     let of_project = Options { project: quota(), ..Options::default() };
     let of_key = Options { key: quota(), ..Options::default() };
     let of_address = Options { peer: quota(), ..Options::default() };
-    let many = Vec::from_iter((1..=50).map(|address| Client { per_s: 20.0, ..flood([0, 0, 0, address]) }));
+    let many: Vec<_> = (1..=50).map(|address| Client { per_s: 20.0, ..flood([0, 0, 0, address]) }).collect();
     let late = Client { begins_s: 10.0, ..flood([0, 1, 0, 2]) };
     for (name, options, floods) in [
         ("its key", &of_key, vec![flood([0, 0, 0, 1])]),
@@ -200,7 +200,7 @@ async fn new_addresses_gain_a_key_nothing() {
 async fn public_key_above_its_share_yields_first() {
     let chain = chain(Options { project: quota(), ..Options::default() });
     let browser = |address| Client { kind: Kind::Public, ..client([0, 0, 1, address], 0.0) };
-    let waits = Vec::from_iter((0..1_000).filter_map(|address| read(&chain, &browser(address)).ok()));
+    let waits: Vec<_> = (0..1_000).filter_map(|address| read(&chain, &browser(address)).ok()).collect();
     assert!((100..200).contains(&waits.len()), "{}", waits.len());
     assert!(waits.iter().all(|turn| turn.wait.is_zero()));
     assert!(read(&chain, &Client::default()).unwrap().wait.is_zero());
@@ -224,7 +224,7 @@ async fn fleet_waits_for_one_second_of_rate() {
     ] {
         let chain = chain(options);
         let start = |address| read(&chain, &client([0, 0, 0, address], 0.0));
-        let waits = Vec::from_iter((0..3 * RATE as u32).map(|address| start(address).unwrap().wait));
+        let waits: Vec<_> = (0..3 * RATE as u32).map(|address| start(address).unwrap().wait).collect();
         assert_eq!(waits.last(), Some(&Duration::from_secs(1)));
         let refused = (1_000..2_000).find_map(|address| start(address).err()).unwrap();
         assert_eq!(refused.demand, Demand::Light);

@@ -51,7 +51,8 @@ fn slots_settle_at_max_min_fairness() {
     for seed in 0..300 {
         let mut random = fastrand::Rng::with_seed(seed);
         let mut node = Node::new(random.usize(1..60));
-        let paths = BTreeSet::from_iter((0..random.usize(1..25)).map(|_| [(); 4].map(|()| random.u16(0..3))));
+        let paths: BTreeSet<_> =
+            (0..random.usize(1..25)).map(|_| [(); 4].map(|()| random.u16(0..3))).collect();
         let mut clients = Vec::new();
         for path in paths {
             let wanted = if random.bool() { 1 } else { random.usize(1..40) };
@@ -107,8 +108,9 @@ fn public_key_yields_first_and_does_not_come_back() {
 #[test]
 fn rival_of_a_full_key_is_the_oldest_slot_of_its_heaviest_client() {
     let mut slots = Slots::default();
-    let mut take =
-        |path: [&'static str; 2], count| Vec::from_iter((0..count).map(|_| slots.insert(&path, false, ())));
+    let mut take = |path: [&'static str; 2], count| {
+        (0..count).map(|_| slots.insert(&path, false, ())).collect::<Vec<_>>()
+    };
     let (other_key, leaked) = (take(["other", "a"], 9), take(["key", "leak"], 3));
     take(["key", "calm"], 1);
     assert_eq!(slots.rival(&["key", "new"], false, 1), Some(leaked[0]));

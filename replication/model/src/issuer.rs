@@ -88,12 +88,12 @@ impl SignIn {
     pub fn grant(&self) -> Option<Grant> {
         let top_rank = self.top_rank();
         let highest = self.rules.values().filter(|rule| rule.rank() == top_rank);
-        Grant::join(&Vec::from_iter(highest.map(|rule| &rule.grant)))
+        Grant::join(&highest.map(|rule| &rule.grant).collect::<Vec<_>>())
     }
 
     /// A reader's grant in the scopes of all rules. `None` if the lower rules add no scope.
     pub fn reading(&self) -> Option<Grant> {
-        let mut reading = Grant::join(&Vec::from_iter(self.rules.values().map(|rule| &rule.grant)))?;
+        let mut reading = Grant::join(&self.rules.values().map(|rule| &rule.grant).collect::<Vec<_>>())?;
         reading.role = Role::Reader;
         reading.narrowing.is_policy_only = false;
         (reading.scopes() != self.grant()?.scopes()).then_some(reading)

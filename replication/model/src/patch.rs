@@ -94,7 +94,7 @@ mod tests {
 
     #[test]
     fn patch_rebuilds_only_its_own_document() {
-        let old = Vec::from_iter((0..50_000_u32).flat_map(|n| n.wrapping_mul(n).to_le_bytes()));
+        let old: Vec<_> = (0..50_000_u32).flat_map(|n| n.wrapping_mul(n).to_le_bytes()).collect();
         let new = [&old[..100_000], b"changed", &old[100_000..]].concat();
         let frame = make(&old, &new).unwrap();
         let [old, new] = [old, new].map(|plain| Document::seal(Format::Json, plain.into()));

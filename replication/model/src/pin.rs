@@ -149,7 +149,7 @@ pub fn names(word: &str, id: &str) -> bool {
 
 /// The pins past the bound: reminders first, then the oldest, and kill switches last. A stop is never among them.
 pub fn evicted<'a>(pins: impl Iterator<Item = (u64, &'a Pin)>) -> Vec<(u64, &'a Pin)> {
-    let mut pins = Vec::from_iter(pins);
+    let mut pins: Vec<_> = pins.collect();
     let surplus = pins.len().saturating_sub(MAX_PINS);
     pins.retain(|(_, pin)| pin.stop.is_none());
     pins.sort_unstable_by_key(|(number, pin)| (!pin.is_reminder, pin.cause == Cause::Off, *number));
@@ -217,7 +217,10 @@ impl Pin {
                     1 => Some(format!("1 id {verb}")),
                     count => Some(format!("{count} ids {verb}")),
                 };
-                return Vec::from_iter(count(added, "added").into_iter().chain(count(removed, "removed")))
+                return count(added, "added")
+                    .into_iter()
+                    .chain(count(removed, "removed"))
+                    .collect::<Vec<_>>()
                     .join(", ");
             }
         };
@@ -226,10 +229,14 @@ impl Pin {
             Cause::TakenBack => "taken back",
             Cause::ByHand => "changed by hand",
         };
-        let paths =
-            BTreeSet::from_iter(fields.iter().map(|field| field.path.join(".")).filter(|it| !it.is_empty()));
-        let shown =
-            Vec::from_iter(paths.iter().take(SHOWN_FIELDS).map(|path| Shown(path).to_string())).join(", ");
+        let paths: BTreeSet<_> =
+            fields.iter().map(|field| field.path.join(".")).filter(|it| !it.is_empty()).collect();
+        let shown = paths
+            .iter()
+            .take(SHOWN_FIELDS)
+            .map(|path| Shown(path).to_string())
+            .collect::<Vec<_>>()
+            .join(", ");
         match paths.len() {
             0 => what.to_owned(),
             1..=SHOWN_FIELDS => format!("{what}: {shown}"),

@@ -257,7 +257,7 @@ impl Overrides {
             (!self.accepted.is_empty()).then(|| format!("accepted {}", self.accepted.join(", "))),
             (!self.reason.is_empty()).then(|| format!("reason: {}", self.reason)),
         ];
-        Vec::from_iter(parts.into_iter().flatten()).join("; ")
+        parts.into_iter().flatten().collect::<Vec<_>>().join("; ")
     }
 }
 

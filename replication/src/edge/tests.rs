@@ -102,7 +102,7 @@ async fn chained_edges_get_patches_and_refuse_one_without_its_base() {
     let member = Member::start().await;
     member.apply(Mutation::CreateProject { project: at("live").project }).await;
     member.apply(Mutation::CreateEnvironment { environment: at("live") }).await;
-    let noise = String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(100_000));
+    let noise: String = std::iter::repeat_with(fastrand::alphanumeric).take(100_000).collect();
     let revision = member.apply(publish("live", &noise)).await;
     let dirs = [(); 2].map(|()| tempfile::tempdir().unwrap());
     let (first, mut to_first) = opened(dirs[0].path()).await;

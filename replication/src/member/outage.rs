@@ -77,7 +77,7 @@ impl MemberState {
     pub(crate) fn lost_quorum(&self) -> Option<String> {
         let others = self.voters.lock().as_ref()?.len();
         let id = self.raft.id;
-        let voters = Vec::from_iter(self.raft.membership().voter_ids());
+        let voters: Vec<_> = self.raft.membership().voter_ids().collect();
         let reached = others + usize::from(voters.contains(&id));
         // The survey may be older than an election, and must not delay the first change after it.
         (reached * 2 <= voters.len() && !self.has_working_leader()).then(|| {

@@ -38,7 +38,7 @@ pub(super) async fn wait(state: &MemberState) -> FatalError {
 pub(super) fn log_stops(directory: &Directory) {
     let pins =
         directory.environments().flat_map(|(at, _)| directory.listed_pins(at).map(move |pin| (at, pin)));
-    let mut stops = Vec::from_iter(pins.filter(|(_, pin)| pin.cause == Cause::Off));
+    let mut stops: Vec<_> = pins.filter(|(_, pin)| pin.cause == Cause::Off).collect();
     stops.sort_by_key(|(_, pin)| Reverse(pin.time_ms));
     for (environment, pin) in stops.iter().take(MAX_LOGGED_STOPS) {
         tracing::warn!(

@@ -102,7 +102,7 @@ impl Lookout {
         let membership = stored.membership();
         // A joining node may have read only old entries.
         membership.get_node(&own_id)?;
-        let voters = BTreeSet::from_iter(membership.voter_ids());
+        let voters: BTreeSet<_> = membership.voter_ids().collect();
         let is_due = |id: &u64| *id != own_id && (voters.contains(id) || voters.contains(&own_id));
         watched.retain(|id, it| it.is_rival || is_due(id) && membership.get_node(id).is_some());
         for (id, member) in membership.nodes().filter(|(id, _)| is_due(id)) {
@@ -111,7 +111,7 @@ impl Lookout {
         }
 
         let heard = join_all(watched.iter().map(|(id, it)| ask(cluster, membership, *id, &it.member))).await;
-        let heard = BTreeMap::from_iter(watched.keys().copied().zip(heard));
+        let heard: BTreeMap<_, _> = watched.keys().copied().zip(heard).collect();
         note_progress(watched, &heard, &voters);
         let answers = |id: &u64| *id == own_id || matches!(heard.get(id), Some(Heard::Member(_)));
         // A learner hears of the other learners only from the leader.

@@ -151,7 +151,7 @@ pub(crate) fn violations(membership: &MembershipView, goal: &Goal) -> Vec<RuleEr
         node: *node,
         members: membership.members.keys().copied().collect(),
     };
-    let mut violations = Vec::from_iter(goal.never_joined.iter().map(never_joined));
+    let mut violations: Vec<_> = goal.never_joined.iter().map(never_joined).collect();
     if goal.voters == before {
         return violations;
     }
@@ -191,9 +191,9 @@ fn even_count(membership: &MembershipView, goal: &Goal) -> Option<RuleError> {
     }
     let before = membership.voters();
     let only_removes = &before - &goal.leaving == goal.voters;
-    let answering = BTreeSet::from_iter(before.iter().copied().filter(|node| answers(membership, *node)));
+    let answering: BTreeSet<_> = before.iter().copied().filter(|node| answers(membership, *node)).collect();
     let has_majority = answering.len() * 2 > before.len();
-    match Vec::from_iter(answering.intersection(&goal.leaving).copied())[..] {
+    match answering.intersection(&goal.leaving).copied().collect::<Vec<_>>()[..] {
         [] if only_removes && has_majority => None,
         [node] if only_removes => Some(RuleError::EvenCountByRemoval { voters, node }),
         _ => Some(RuleError::EvenCount { voters }),

@@ -27,7 +27,7 @@ pub(super) enum Comparison {
 pub(crate) fn of(options: &Options) -> proto::SharedSettings {
     let beginnings = |hashes: &[[u8; 32]]| {
         let beginnings = hashes.iter().map(|[a, b, c, d, ..]| u32::from_be_bytes([*a, *b, *c, *d]));
-        Vec::from_iter(BTreeSet::from_iter(beginnings))
+        Vec::from_iter(beginnings.collect::<BTreeSet<_>>())
     };
     proto::SharedSettings {
         heartbeat_interval_ms: options.timing.heartbeat_interval_ms,

@@ -84,7 +84,7 @@ async fn compare_clocks(cluster: &Coordinator) {
         return;
     }
     let answers = join_all(voters.iter().map(|id| ask(cluster, *id))).await;
-    let answers = Vec::from_iter(answers.into_iter().flatten());
+    let answers: Vec<_> = answers.into_iter().flatten().collect();
     *cluster.spare_space.lock() = answers.iter().map(|answer| (answer.node_id, answer.spare)).collect();
     if answers.len() > voters.len() / 2 {
         let clocks = answers.into_iter().map(|answer| (answer.node_id, answer.clock)).collect();

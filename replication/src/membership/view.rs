@@ -73,7 +73,7 @@ impl Coordinator {
         patience: Duration,
     ) {
         let late = self.membership_view_within(Silence::Tolerated).members;
-        let asked = Vec::from_iter(nodes.iter().copied().filter(|id| *id != self.raft.id));
+        let asked: Vec<_> = nodes.iter().copied().filter(|id| *id != self.raft.id).collect();
         let probe = |id, patience| {
             let may_answer = late.get(&id).is_some_and(|progress| progress.answers);
             async move { may_answer && self.probe(id, patience).await.is_ok() }

@@ -234,7 +234,7 @@ pub(crate) async fn ask_all<P: Clone, T, F: Future<Output = T>>(
     has_answered: fn(&T) -> bool,
 ) -> Vec<T> {
     let began = Instant::now();
-    let calls = Vec::from_iter(peers.iter().map(|peer| ask(peer.clone(), patience)));
+    let calls: Vec<_> = peers.iter().map(|peer| ask(peer.clone(), patience)).collect();
     let answers = join_all(calls).await;
     let mut calls = Vec::new();
     for (peer, answer) in peers.iter().zip(answers) {

@@ -95,9 +95,9 @@ impl DocumentIndex {
         self.logged.retain(|_, logged| logged.index > snapshot.index());
         self.dropped =
             self.dropped.iter().copied().filter(|dropped| dropped.index > snapshot.index()).collect();
-        let dropped = BTreeSet::from_iter(self.dropped.iter().map(|dropped| &dropped.digest));
-        let outdated =
-            Vec::from_iter(dropped.into_iter().filter_map(|digest| snapshot.document_bytes(digest)));
+        let dropped: BTreeSet<_> = self.dropped.iter().map(|dropped| &dropped.digest).collect();
+        let outdated: Vec<_> =
+            dropped.into_iter().filter_map(|digest| snapshot.document_bytes(digest)).collect();
         self.count = (snapshot.digests().len() - outdated.len() + self.logged.len()) as u64;
         self.bytes = snapshot.documents_bytes() - outdated.iter().sum::<u64>() + self.logged_bytes();
         self.snapshot = Some(snapshot);

@@ -138,7 +138,7 @@ async fn rollout_documents_stay_in_memory_and_survive_restart() {
     let in_memory = |handle: &Handle| {
         let (view, at) = (handle.catalog().view(), shop());
         let kept = view.directory.releases(&at, 0..9).filter(|release| view.standby.find(release).is_some());
-        Vec::from_iter(kept.map(|release| release.version))
+        kept.map(|release| release.version).collect::<Vec<_>>()
     };
     let temp = tempfile::tempdir().unwrap();
     let handle = with_environment(temp.path()).await;

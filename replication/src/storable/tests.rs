@@ -154,7 +154,7 @@ fn largest_command_is_stored_and_a_larger_one_is_refused() {
 fn largest_rollouts_are_stored() {
     let text = || "x".repeat(MAX_FIELD_BYTES / 3);
     let region = |number| format!("r{number:063}").parse().unwrap();
-    let regions = Vec::from_iter((0..bounds::MAX_REGION_POINTERS).map(region));
+    let regions: Vec<_> = (0..bounds::MAX_REGION_POINTERS).map(region).collect();
     let stages = regions.chunks(regions.len() / bounds::MAX_STAGES).map(<[_]>::to_vec).collect();
     let required_checks = regions[..bounds::MAX_REQUIRED_CHECKS].to_vec();
     let policy = Some(Policy { stages, bake_s: 1, required_checks, ..Policy::default() });

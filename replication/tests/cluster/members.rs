@@ -406,7 +406,7 @@ async fn interrupted_change_is_finished_by_next_leader() {
     cluster.served(4, &at, "1").await;
 
     let leader = cluster.isolate_leader().await;
-    let [staying, leaving] = Vec::from_iter((1..=3).filter(|id| *id != leader)).try_into().unwrap();
+    let [staying, leaving] = (1..=3).filter(|id| *id != leader).collect::<Vec<_>>().try_into().unwrap();
     let handle = cluster.up.remove(&leader).unwrap();
     let replace = Replace { old: leaving, new: 4 };
     let change = handle.change_members(replace, true, false, "test".into(), String::new(), DEADLINE);

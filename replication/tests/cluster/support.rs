@@ -157,7 +157,7 @@ impl Cluster {
 
     /// Stops the leader last, because it would wait for a successor that lacks a majority.
     pub async fn stop_all(&mut self) {
-        let mut handles = Vec::from_iter(std::mem::take(&mut self.up).into_values());
+        let mut handles: Vec<_> = std::mem::take(&mut self.up).into_values().collect();
         handles.sort_by_cached_key(|handle| handle.leader() == Some(handle.node_id()));
         for handle in handles {
             handle.stop().await;
@@ -168,8 +168,8 @@ impl Cluster {
     pub async fn isolate_leader(&mut self) -> u64 {
         loop {
             let leader = self.leader().await;
-            let others = Vec::from_iter(self.founders.keys().copied().filter(|id| *id != leader));
-            let handles = Vec::from_iter(others.iter().map(|id| self.up.remove(id).unwrap()));
+            let others: Vec<_> = self.founders.keys().copied().filter(|id| *id != leader).collect();
+            let handles: Vec<_> = others.iter().map(|id| self.up.remove(id).unwrap()).collect();
             futures::future::join_all(handles.iter().map(Handle::stop)).await;
             drop(handles);
             if self.up[&leader].status().quorum_age_ms.is_some() {

@@ -80,8 +80,8 @@ pub fn flag_set(rules: &[Value], evaluators: &Value, hashing: &str) -> Vec<u8> {
     let variants = ["true", "false", "0", "1", "2", "a", ""].map(|name| (name.to_owned(), json!(name)));
     let variants = Value::from_iter(variants);
     let flag = |rule: &Value| json!({"state": "ENABLED", "variants": variants, "defaultVariant": "a", "targeting": rule});
-    let mut flags =
-        Value::from_iter(rules.iter().enumerate().map(|(index, rule)| (format!("f{index}"), flag(rule))));
+    let mut flags: Value =
+        rules.iter().enumerate().map(|(index, rule)| (format!("f{index}"), flag(rule))).collect();
     flags[NEIGHBOUR] = flag(&json!({"==": [{"var": "$flagd.flagKey"}, NEIGHBOUR]}));
     json!({"flags": flags, "$evaluators": evaluators, "metadata": {"fractionalHash": hashing}})
         .to_string()

@@ -140,7 +140,7 @@ impl Generator<'_, '_> {
         });
         context.remove(self.choices.pick(&["tier", "remoteAddress", "currentTime"]));
         let segments = [0, 1].map(|id| json!({"id": id, "constraints": self.several(2, Self::constraint)}));
-        let mut features = Vec::from_iter((0..3).map(|number| self.feature(number)));
+        let mut features: Vec<_> = (0..3).map(|number| self.feature(number)).collect();
         features.push(json!({"name": NEIGHBOUR, "enabled": true, "strategies": [{"name": "default"}]}));
         let document = json!({"version": 2, "features": features, "segments": segments});
         Case { document: document.to_string().into(), context }
@@ -185,8 +185,8 @@ impl Generator<'_, '_> {
             Some("DATE") => self.choices.pick(&["2020-01-01T00:00:00Z", "2019-01-01T00:00:00.000+01:00"]),
             _ => self.choices.pick(&["1.2.3", "1.0.0-rc.1", "v1 (beta)"]),
         };
-        let mut values =
-            Vec::from_iter((0..self.choices.pick(&[1, 2, 2, 1, 3, 1, 2, 0])).map(|_| self.text()));
+        let mut values: Vec<_> =
+            (0..self.choices.pick(&[1, 2, 2, 1, 3, 1, 2, 0])).map(|_| self.text()).collect();
         if self.is_hostile && self.choices.one_in(16) {
             values = values.repeat(300);
         }

@@ -40,7 +40,7 @@ struct Answers {
 pub(super) fn check(cluster: &mut Cluster<'_>, workload: &Workload) -> anyhow::Result<Duration> {
     let plan = cluster.plan.clone();
     let mut random = Random(plan.seed.rotate_left(16));
-    let mut sound = Vec::from_iter(0..plan.nodes());
+    let mut sound: Vec<_> = (0..plan.nodes()).collect();
     let leader = sound.iter().position(|node| simulation::role(nodes::id(*node)) == Role::Leader);
     // Most runs hit the leader, because the faults of followers seldom matter.
     let first = match leader {
@@ -178,7 +178,7 @@ async fn operate(
         sleep(Duration::from_millis(50)).await;
     }
     loop {
-        let noise = Vec::from_iter((0..RANDOM_BYTES).map(|_| random.next_u64() as u8));
+        let noise: Vec<_> = (0..RANDOM_BYTES).map(|_| random.next_u64() as u8).collect();
         let message = PublishRequest {
             project: PROJECT.to_owned(),
             environment: ENVIRONMENT.to_owned(),

@@ -567,7 +567,7 @@ fn id_set<'a>(ids: impl IntoIterator<Item = &'a Field>) -> IdSet {
 fn list_with(checksum: u64) -> Result<Values> {
     let list = |set: usize| {
         let ids = IDS.into_iter().enumerate().filter(|(bit, _)| set >> bit & 1 == 1);
-        Values::from_iter(ids.map(|(_, name)| (Field { object: LIST, name }, 1)))
+        ids.map(|(_, name)| (Field { object: LIST, name }, 1)).collect::<Values>()
     };
     (0..1 << IDS.len())
         .map(list)

@@ -41,7 +41,8 @@ pub(super) fn document(format: Format, random: &mut Random) -> String {
         }
     }
     names.extend(["search", "banner"]);
-    let flags = Map::from_iter(names.into_iter().map(|name| (name.to_owned(), object(format, name, random))));
+    let flags: Map<_, _> =
+        names.into_iter().map(|name| (name.to_owned(), object(format, name, random))).collect();
     document_of(format, flags)
 }
 
@@ -53,7 +54,7 @@ pub(super) fn document_of(format: Format, flags: Map<String, Value>) -> String {
             "condition_map": {"de": condition},
         }),
         Format::Flagd => json!({"flags": flags}),
-        Format::Unleash => json!({"version": 2, "features": Vec::from_iter(flags.into_values())}),
+        Format::Unleash => json!({"version": 2, "features": flags.into_values().collect::<Vec<_>>()}),
         _ => flags.into(),
     };
     document.to_string()

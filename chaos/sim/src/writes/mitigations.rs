@@ -353,7 +353,7 @@ impl Run {
         let served = self.calls.served().await?;
         self.version = served[0].release.version;
         self.regions = served.iter().map(|config| self.exposed(&config.document)).collect::<Result<_>>()?;
-        let counts = Vec::from_iter(self.regions.iter().map(Exposed::len));
+        let counts: Vec<_> = self.regions.iter().map(Exposed::len).collect();
         self.journal.borrow_mut().note(format!("  = version {}, exposed {counts:?}", self.version));
         Ok(())
     }

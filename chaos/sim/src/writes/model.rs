@@ -72,8 +72,8 @@ impl Model {
         }
         ensure!(seen.stage == self.stage, "the rollout is in stage {:?}, not {:?}", seen.stage, self.stage);
         ensure!(seen.list == self.list, "the list is {:?}, not {:?}", seen.list, self.list);
-        let pins =
-            BTreeSet::from_iter(self.pins.iter().map(|pin| (pin.object, pin.maker.cause, pin.maker.version)));
+        let pins: BTreeSet<_> =
+            self.pins.iter().map(|pin| (pin.object, pin.maker.cause, pin.maker.version)).collect();
         ensure!(seen.pins == pins, "the pins are {:?}, not {pins:?}", seen.pins);
         Ok(())
     }

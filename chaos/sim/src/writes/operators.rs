@@ -199,7 +199,7 @@ impl Operators {
 
     fn set(&mut self, operator: usize, model: &Model, pace: Pace) -> Write {
         let newest = model.newest();
-        let field = self.pick(&Vec::from_iter(newest.keys().copied()));
+        let field = self.pick(&newest.keys().copied().collect::<Vec<_>>());
         let value = if field.name == SWITCH { 1 - newest[&field] } else { self.new_price() };
         Write { pace, ..Write::new(OPERATORS[operator], What::Set(field, value)) }
     }

@@ -69,7 +69,7 @@ impl Secrets {
 
 impl Return {
     pub fn of_query(query: &str) -> Self {
-        let parameters = serde_json::Value::from_iter(form_urlencoded::parse(query.as_bytes()));
+        let parameters: serde_json::Value = form_urlencoded::parse(query.as_bytes()).collect();
         serde_json::from_value(parameters).unwrap_or_default()
     }
 }

@@ -65,7 +65,7 @@ impl ClientCount {
         };
         let parts =
             [count].into_iter().chain(self.unconfirmed.sentence("it")).chain(self.doubts.iter().cloned());
-        Some(Vec::from_iter(parts).join("; "))
+        Some(parts.collect::<Vec<_>>().join("; "))
     }
 }
 

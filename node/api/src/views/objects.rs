@@ -110,7 +110,7 @@ impl From<DescribeObjectsResponse> for Objects {
             Origin::Mirror => Some("mirror"),
             _ => None,
         };
-        let pins = Vec::from_iter(environment.pins.into_iter().map(Pin::from));
+        let pins: Vec<_> = environment.pins.into_iter().map(Pin::from).collect();
         let mut additions = response.additions.into_iter();
         let counts =
             response.counts.iter().map(|it| json!({"kind": it.kind, "role": it.role, "count": it.count}));

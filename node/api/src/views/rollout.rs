@@ -50,7 +50,7 @@ pub struct Stage {
 impl From<DescribedRollout> for Rollout {
     fn from(described: DescribedRollout) -> Self {
         let left_ms = described.left_ms();
-        let bake_times_ms = Vec::from_iter(described.bake_times_ms());
+        let bake_times_ms: Vec<_> = described.bake_times_ms().collect();
         let RolloutAdditions { required_checks, missing_checks, .. } = described.additions;
         let rollout = described.base;
         let state = rollout.state();

@@ -125,7 +125,7 @@ impl fmt::Display for Refusals {
         }
         let rate = rate_text(self.victims.iter().map(|it| it.refused_light_per_second).sum());
         write!(f, "light clients are refused {rate} times a second")?;
-        let names = Vec::from_iter(self.victims.iter().filter_map(|it| it.environment.as_deref()));
+        let names: Vec<_> = self.victims.iter().filter_map(|it| it.environment.as_deref()).collect();
         match names.split_at(names.len().min(MAX_NAMED_VICTIMS)) {
             ([], _) => Ok(()),
             (named, []) => write!(f, ", in {}", named.join(", ")),

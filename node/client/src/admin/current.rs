@@ -79,7 +79,7 @@ impl Caller {
         if best.doubt.is_some() {
             // A patient read is costly, so it goes to one node at a time.
             let at_once = if matches!(mode, ReadMode::Patient | ReadMode::Lengthy) { 1 } else { usize::MAX };
-            let asked = Vec::from_iter(worth_asking(others).map(|peer| self.opinion(peer, time, &request)));
+            let asked: Vec<_> = worth_asking(others).map(|peer| self.opinion(peer, time, &request)).collect();
             let mut opinions = futures::stream::iter(asked).buffer_unordered(at_once);
             while best.doubt.is_some()
                 && let Some(opinion) = opinions.next().await

@@ -94,7 +94,7 @@ async fn read_outlives_any_two_silent_nodes_of_five() {
         let nodes = [0, 1, 2, 3, 4].map(|index| Node::start(act(index)));
         let endpoints =
             nodes.iter().zip(["a", "a", "b", "b", "c"]).map(|(node, region)| node.in_region(region));
-        let options = Options { region: Some("a".to_owned()), ..Options::new(Vec::from_iter(endpoints)) };
+        let options = Options { region: Some("a".to_owned()), ..Options::new(endpoints.collect::<Vec<_>>()) };
         let client = Client::new(Options { deadline: Duration::from_secs(1), ..options }).unwrap();
         assert_eq!(read_at_once(&client, 1).await, [true], "{silent:?} are silent");
     }

@@ -76,8 +76,8 @@ async fn write_repeats_only_an_overtaken_change_of_objects() {
     let (node, endpoint) = recorder(overtaken());
     let client = client([endpoint]);
     client.write(request(objects(), |_| {})).await.unwrap();
-    let ids =
-        Vec::from_iter(node.writes.lock().unwrap().iter().map(|sent| sent.get_ref().request_id.clone()));
+    let ids: Vec<_> =
+        node.writes.lock().unwrap().iter().map(|sent| sent.get_ref().request_id.clone()).collect();
     assert!(ids.len() == 2 && ids[0] == ID && ids[1] != ID, "{ids:?}");
 
     *node.failures.lock().unwrap() = overtaken();

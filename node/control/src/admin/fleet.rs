@@ -120,7 +120,7 @@ fn selected(members: &[ListedMember], request: &DrainRequest) -> Result<Vec<u64>
             Ok(in_region.map(|listed| listed.node_id).collect())
         }
         (nodes, "") => {
-            let known = Vec::from_iter(members.iter().map(|listed| listed.node_id));
+            let known: Vec<_> = members.iter().map(|listed| listed.node_id).collect();
             if let Some(node) = nodes.iter().find(|node| !known.contains(node)) {
                 let text = format!("node {node} is not a member; members are {}", list(&known));
                 return Err(status::because(Code::FailedPrecondition, reason::UNKNOWN_NODE, text));

@@ -75,8 +75,8 @@ pub(super) fn each_operator<T>(
     describe: impl Fn(&Operator, bool) -> Option<T>,
 ) -> Result<Vec<T>, Status> {
     let view = caller.view()?;
-    let mut of_table =
-        Vec::from_iter(view.directory.operators().filter_map(|it| Some((it, describe(it, false)?))));
+    let mut of_table: Vec<_> =
+        view.directory.operators().filter_map(|it| Some((it, describe(it, false)?))).collect();
     of_table.sort_by(|(a, _), (b, _)| {
         (&a.name, a.created_at_ms, a.hash).cmp(&(&b.name, b.created_at_ms, b.hash))
     });

@@ -38,7 +38,7 @@ impl SignInService for Admin {
         check_revision(request.get_ref().needs)?;
         let mut response = ListSignInsResponse::default();
         let view = self.public_view()?;
-        for (name, issuer) in Vec::from_iter(view.directory.issuers()) {
+        for (name, issuer) in view.directory.issuers().collect::<Vec<_>>() {
             let mut public = issuers::issuer_to_proto(name, issuer);
             public.contact.clear();
             public.consoles.clear();

@@ -202,7 +202,7 @@ pub(super) fn rollback_to(version: u64) -> What {
 
 pub(super) fn known_format(format: Option<Format>) -> Result<Format, Status> {
     format.ok_or_else(|| {
-        let known = Vec::from_iter(Format::KNOWN.iter().map(|format| format.as_str())).join(", ");
+        let known = Format::KNOWN.iter().map(|format| format.as_str()).collect::<Vec<_>>().join(", ");
         Status::invalid_argument(format!("format is unknown to this node: use one of {known}"))
     })
 }

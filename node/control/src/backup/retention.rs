@@ -119,7 +119,7 @@ mod tests {
             let surplus = BackupName::surplus(kept.clone(), &written, 3, 4);
             kept.retain(|backup| !surplus.contains(backup));
         }
-        assert_eq!(Vec::from_iter(kept.iter().map(|backup| backup.revision)), [71, 95, 117, 118, 119]);
+        assert_eq!(kept.iter().map(|backup| backup.revision).collect::<Vec<_>>(), [71, 95, 117, 118, 119]);
     }
 
     #[test]

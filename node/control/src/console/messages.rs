@@ -79,8 +79,8 @@ pub(super) async fn overview_json(caller: &Caller) -> Value {
         }))
     });
     let seen = directory.environments().filter(|(at, _)| caller.sees_environment(at));
-    let mut newest =
-        Vec::from_iter(seen.filter_map(|(at, found)| Some((at, directory.release(at, found.head)?))));
+    let mut newest: Vec<_> =
+        seen.filter_map(|(at, found)| Some((at, directory.release(at, found.head)?))).collect();
     newest.sort_by_key(|(_, release)| Reverse(release.time_ms));
     let releases = newest.iter().take(MAX_SHOWN_RELEASES).map(|(at, release)| {
         json!({
@@ -88,7 +88,7 @@ pub(super) async fn overview_json(caller: &Caller) -> Value {
             "author": release.author, "message": release.message, "time_ms": release.time_ms,
         })
     });
-    json!({ "rollouts": Value::from_iter(rollouts), "releases": Value::from_iter(releases) })
+    json!({ "rollouts": rollouts.collect::<Value>(), "releases": releases.collect::<Value>() })
 }
 
 /// Adds the version of each environment that a node serves.
@@ -117,7 +117,7 @@ pub(super) fn cluster_json(caller: &Caller, cluster: &Cluster) -> Value {
         "now_ms": now_ms(),
         "freshness": views::Freshness::from(caller.freshness()),
         "status": views::Status::from(status.clone()),
-        "diagnoses": views::Diagnoses::from(Vec::from_iter(diagnoses)).diagnoses,
+        "diagnoses": views::Diagnoses::from(diagnoses.collect::<Vec<_>>()).diagnoses,
         "traffic": traffic,
         "traffic_note": traffic.refusals().map(|refusals| refusals.to_string()),
     })

@@ -122,7 +122,7 @@ impl Session {
         let opaque = Format::KNOWN.iter().filter(|format| format.is_opaque()).map(|format| format.as_str());
         Ok(json!({
             "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments,
-            "formats": Value::from_iter(formats), "opaque_formats": Value::from_iter(opaque),
+            "formats": formats.collect::<Value>(), "opaque_formats": opaque.collect::<Value>(),
         }))
     }
 

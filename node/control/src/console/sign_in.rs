@@ -73,7 +73,7 @@ impl Console {
         let view = self.0.admin.public_view()?;
         let has_console = |issuer: &Issuer| issuer.people.as_ref().is_some_and(|it| !it.consoles.is_empty());
         let issuers = view.directory.issuers().filter(|(_, issuer)| has_console(issuer));
-        Ok(json!({ "issuers": Vec::from_iter(issuers.map(|(name, _)| name.as_str())) }))
+        Ok(json!({ "issuers": issuers.map(|(name, _)| name.as_str()).collect::<Vec<_>>() }))
     }
 
     pub(crate) async fn start_sign_in(

@@ -204,7 +204,7 @@ pub(super) fn refused(status: &Status) -> Response {
     let findings: Vec<Value> = details.findings.into_iter().map(finding).collect();
     let body = json!({
         "error": status.message(), "hint": hint, "reason": details.reason, "findings": findings,
-        "fact": fact, "remedies": Value::from_iter(remedies),
+        "fact": fact, "remedies": remedies.collect::<Value>(),
     });
     ([CONNECTION_CLOSE], Refusal::with_body(code, status.message().to_owned(), body)).into_response()
 }

@@ -126,7 +126,7 @@ async fn history(call: Call) -> Result<Response, Status> {
     let answer = move || {
         json!({
             "id": page.id,
-            "entries": Value::from_iter(page.entries.into_iter().map(history_entry)),
+            "entries": page.entries.into_iter().map(history_entry).collect::<Value>(),
             "next_before": Some(page.next_before_version).filter(|version| *version > 0),
             "oldest_version": page.oldest_version,
             "freshness": page.freshness.map(views::Freshness::from),

@@ -98,7 +98,7 @@ async fn queued(call: Call) -> Result<Response, Status> {
     let changed = receipt.changed.iter().zip(&receipt.consequences).map(|(changed, words)| {
         json!({ "id": changed.id, "effect": changed.effect, "before": words.before, "after": words.after })
     });
-    let json = json!({ "changed": Value::from_iter(changed), "diff": receipt.diff });
+    let json = json!({ "changed": changed.collect::<Value>(), "diff": receipt.diff });
     gateway::respond(move || json).await
 }
 

@@ -47,7 +47,7 @@ impl Claims {
     /// The operator's name in the history and the audit log.
     pub(crate) fn name(&self) -> String {
         let name = |claim: &&str| {
-            let start = String::from_iter(self.text(claim)?.chars().take(MAX_OPERATOR_NAME_CHARACTERS));
+            let start: String = self.text(claim)?.chars().take(MAX_OPERATOR_NAME_CHARACTERS).collect();
             parse_operator_name(start.trim()).ok()
         };
         NAMES.iter().chain(&["sub"]).find_map(name).unwrap_or_else(|| "unnamed".to_owned())
@@ -82,8 +82,8 @@ impl Claims {
     /// All claims about the holder, for a message.
     pub(super) fn all_shown(&self) -> String {
         let claims = self.0.keys().filter(|claim| !OF_THE_TOKEN.contains(&claim.as_str()));
-        let shown =
-            Vec::from_iter(claims.map(|claim| format!("{}={}", claim.escape_debug(), self.shown(claim))));
+        let shown: Vec<_> =
+            claims.map(|claim| format!("{}={}", claim.escape_debug(), self.shown(claim))).collect();
         cut(shown.join(", "), MAX_SHOWN_BYTES)
     }
 

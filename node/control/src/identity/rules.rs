@@ -109,7 +109,7 @@ impl Identity {
         let rules =
             directory.rules_of(&self.issuer_name).filter(|(name, _)| asked.is_none_or(|it| it == *name));
         let matching = rules.filter(|(_, rule)| self.claims.meet(&rule.conditions));
-        let matching = BTreeMap::from_iter(matching.map(|(name, rule)| (name.clone(), rule.clone())));
+        let matching: BTreeMap<_, _> = matching.map(|(name, rule)| (name.clone(), rule.clone())).collect();
         if !matching.is_empty() {
             return Ok(matching);
         }

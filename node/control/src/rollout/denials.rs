@@ -84,8 +84,8 @@ impl Denied {
             KeyState::Revoked => return None,
             KeyState::Lost => Reads::Projects(node.scope.clone()),
             KeyState::Valid | KeyState::Expired if denial.asker() == Asker::Edge => {
-                let own =
-                    Vec::from_iter(keys.directory.known_operator(id)?.projects.iter().map(Name::to_string));
+                let own: Vec<_> =
+                    keys.directory.known_operator(id)?.projects.iter().map(Name::to_string).collect();
                 let is_within = !own.is_empty() && own.iter().all(|project| covers(&node.scope, project));
                 Reads::Projects(if is_within { own } else { node.scope.clone() })
             }
@@ -195,8 +195,8 @@ pub(super) fn still_denied(
 /// The denied clients of known keys that the roll call has not found missing already.
 pub(super) fn further_missing(denied: &[Denied], missing: &[Missing]) -> Vec<Missing> {
     let counted = missing.iter().filter(|it| it.client_count() > 0);
-    let counted =
-        BTreeSet::from_iter(counted.map(|it| Identity::of(it.key, it.absence.name, &it.absence.address)));
+    let counted: BTreeSet<_> =
+        counted.map(|it| Identity::of(it.key, it.absence.name, &it.absence.address)).collect();
     let further =
         denied.iter().filter(|it| !it.is_uncounted() && !it.lags && !counted.contains(&it.identity()));
     let further = further.map(|client| Missing {
@@ -215,7 +215,7 @@ pub(super) fn further_missing(denied: &[Denied], missing: &[Missing]) -> Vec<Mis
 
 /// The ways out. They name no address, because the client of a lost key may be another team's.
 pub(super) fn causes<'a>(denied: impl IntoIterator<Item = &'a Denied>) -> Option<String> {
-    let causes = BTreeSet::from_iter(denied.into_iter().filter_map(Denied::cause));
+    let causes: BTreeSet<_> = denied.into_iter().filter_map(Denied::cause).collect();
     some_of(&Vec::from_iter(causes), String::clone)
 }
 

@@ -48,9 +48,8 @@ impl Survey {
             some_of(missing, |client| self.missing_text(client)).map(|names| format!("{title}: {names}"))
         };
         let nodes = |title: &str, applies: fn(&Roster) -> bool| {
-            let nodes = Vec::from_iter(
-                answers.iter().filter(|(_, counts)| counts.roster.as_ref().is_some_and(applies)),
-            );
+            let nodes: Vec<_> =
+                answers.iter().filter(|(_, counts)| counts.roster.as_ref().is_some_and(applies)).collect();
             some_of(&nodes, |(node, _)| node.name()).map(|names| format!("{title} {names}"))
         };
         let restart = if self.return_ms > 0 {

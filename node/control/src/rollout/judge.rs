@@ -99,7 +99,7 @@ impl Evidence<'_> {
         }
         let awaited = if minds_losses { losses::awaited(self, &groups) } else { None };
         let unpassed = self.pass(groups, seen, now_ms);
-        let missing = Vec::from_iter(rollout.missing_checks().into_iter().map(Name::as_str));
+        let missing: Vec<_> = rollout.missing_checks().into_iter().map(Name::as_str).collect();
         if let Some(Decision::Hold(hold)) = unpassed {
             Decision::Hold(hold.after(&findings))
         } else if !findings.is_empty() {
@@ -118,7 +118,7 @@ impl Evidence<'_> {
                 format!("waits for {missing}; run `meridian rollout check {at} {first} --run CMD`").into(),
             )
         } else if rollout.may_advance(ticks) || planted("advance-unbaked") {
-            let result = self.words().result(&Vec::from_iter(seen.passed.values()), Phase::Ended);
+            let result = self.words().result(&seen.passed.values().collect::<Vec<_>>(), Phase::Ended);
             Decision::Propose(Step::Baked { stage: rollout.stage() }, result)
         } else {
             Decision::Wait
@@ -278,7 +278,7 @@ impl Evidence<'_> {
             return Some("no node answers".to_owned());
         }
         let named = rollout.policy.regions(rollout.stage());
-        let regions = BTreeSet::from_iter(named.iter().chain(current.iter().map(|(node, _)| &node.region)));
+        let regions: BTreeSet<_> = named.iter().chain(current.iter().map(|(node, _)| &node.region)).collect();
         regions.into_iter().find_map(|region| {
             let mut nodes: Vec<_> =
                 current.iter().filter(|(node, _)| node.region == *region).copied().collect();

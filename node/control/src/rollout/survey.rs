@@ -406,7 +406,7 @@ impl Survey {
             return "unknown: no node answers".to_owned();
         }
         let groups = self.groups(at, rollout);
-        let groups = Vec::from_iter(groups.iter().filter(|group| is_in_stage(rollout, &group.region)));
+        let groups: Vec<_> = groups.iter().filter(|group| is_in_stage(rollout, &group.region)).collect();
         let phase = if rollout.has_baked(self.directory.ticks()) { Phase::Baked } else { Phase::Baking };
         Words { at, rollout, survey: self }.result(&groups, phase)
     }
@@ -491,7 +491,7 @@ pub(super) fn question(directory: &Directory, at: &EnvironmentRef, rollout: &Rol
         rollout: rollout.version,
         stage: rollout.stage(),
         proof_ms: proof_ms(rollout),
-        taken_back: BTreeSet::from_iter(taken_back.flatten()).into_iter().collect(),
+        taken_back: taken_back.flatten().collect::<BTreeSet<_>>().into_iter().collect(),
     };
     UptakeQuestion { environment: at.to_string(), version: rollout.newest, trial: Some(analysis) }
 }

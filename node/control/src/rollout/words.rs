@@ -233,7 +233,7 @@ fn blind_spot(counts: &Counts) -> &'static str {
 pub(super) fn some_of<T>(all: &[T], name: impl Fn(&T) -> String) -> Option<String> {
     /// Keeps a sentence readable.
     const MAX_NAMED: usize = 3;
-    let mut names = Vec::from_iter(all.iter().take(MAX_NAMED).map(name));
+    let mut names: Vec<_> = all.iter().take(MAX_NAMED).map(name).collect();
     if all.len() > MAX_NAMED {
         names.push(format!("and {} more", all.len() - MAX_NAMED));
     }

@@ -56,7 +56,7 @@ pub(crate) fn pinned(text: String, pins: &[PinHit], unheld: Option<&str>) -> Sta
     let unheld = unheld.map(|id| {
         Finding::error(rule::STOP_UNFORCED, "the document cannot hold this kill switch".to_owned()).at(id)
     });
-    with_findings(Code::FailedPrecondition, reason, text, &Vec::from_iter(findings.chain(unheld)))
+    with_findings(Code::FailedPrecondition, reason, text, &findings.chain(unheld).collect::<Vec<_>>())
 }
 
 fn conflict(conflict: Conflict, text: String) -> Status {
@@ -69,11 +69,10 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         | Conflict::AheadOfMirror { .. } => reason::MIRRORED,
         Conflict::QueueFull { .. } => return because(Code::ResourceExhausted, reason::LIMIT_REACHED, text),
         Conflict::Objects(objects) => {
-            let findings = Vec::from_iter(
-                objects
-                    .into_iter()
-                    .map(|(id, problem)| Finding::error(rule::OBJECTS_CONFLICT, problem).at(&id)),
-            );
+            let findings: Vec<_> = objects
+                .into_iter()
+                .map(|(id, problem)| Finding::error(rule::OBJECTS_CONFLICT, problem).at(&id))
+                .collect();
             return with_findings(Code::FailedPrecondition, reason::OBJECT_CONFLICT, text, &findings);
         }
         Conflict::UntestedObject(_) | Conflict::Undo { .. } | Conflict::UntestedVersion { .. } => {

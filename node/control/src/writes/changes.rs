@@ -50,7 +50,7 @@ async fn describe_changes(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<S
         let changed = changed_ids(&before, &after);
         let first = changed.iter().take(MAX_DESCRIBED).map(|it| describe(&before, &after, &it.id, None));
         let others = changed.len().saturating_sub(MAX_DESCRIBED);
-        Ok(Vec::from_iter(first.chain((others > 0).then(|| format!("and {others} more")))))
+        Ok(first.chain((others > 0).then(|| format!("and {others} more"))).collect::<Vec<_>>())
     });
     described.await.ok()
 }

@@ -163,7 +163,7 @@ async fn compare_objects(
 
 /// Refuses unless all findings are accepted.
 pub(super) fn refuse_unaccepted(at: &EnvironmentRef, findings: &[Finding]) -> Result<(), WriteError> {
-    let findings =
-        Vec::from_iter(findings.iter().filter(|finding| finding.severity == Severity::Error).cloned());
+    let findings: Vec<_> =
+        findings.iter().filter(|finding| finding.severity == Severity::Error).cloned().collect();
     if findings.is_empty() { Ok(()) } else { Err(WriteError::Unaccepted { at: at.clone(), findings }) }
 }

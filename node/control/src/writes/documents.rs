@@ -89,7 +89,7 @@ impl<'a> Documents<'a> {
         let responses =
             self.shared.handle.adoption(&UptakeRequest { names, ..UptakeRequest::default() }).await;
         let used = responses.into_iter().flat_map(|(_, response)| response.names).map(|used| used.id);
-        BTreeSet::from_iter(used).into_iter().collect()
+        used.collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     pub(super) async fn index(&self, document: &Document) -> Result<Indexed, WriteError> {

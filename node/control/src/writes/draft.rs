@@ -130,12 +130,12 @@ impl Draft {
                 consequence.elsewhere = Some(elsewhere);
             }
             [consequence.before, consequence.after] = here;
-            let dependents = BTreeSet::from_iter(
-                new.indirectly_to(&[id], |_| true)
-                    .into_iter()
-                    .map(|it| &it.from)
-                    .filter(|from| &***from != id),
-            );
+            let dependents: BTreeSet<_> = new
+                .indirectly_to(&[id], |_| true)
+                .into_iter()
+                .map(|it| &it.from)
+                .filter(|from| &***from != id)
+                .collect();
             consequence.dependents_total = dependents.len() as u32;
             consequence.dependents = dependents.iter().take(MAX_EXPLAINED).map(ToString::to_string).collect();
             if is_dry_run

@@ -17,7 +17,7 @@ pub(crate) enum WriteError {
     #[error("the document is refused{}", first(.0))]
     InvalidDocument(Vec<Finding>),
     /// Findings that the operator can accept.
-    #[error("{at} is left as it is, because {}", Vec::from_iter(.findings.iter().map(|it| &*it.message)).join("; "))]
+    #[error("{at} is left as it is, because {}", .findings.iter().map(|it| &*it.message).collect::<Vec<_>>().join("; "))]
     Unaccepted { at: EnvironmentRef, findings: Vec<Finding> },
     /// `document` says for which of a rollout's two documents the change is refused, or that a restore may have lost the
     /// flag. It is usually empty.

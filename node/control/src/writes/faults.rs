@@ -37,7 +37,7 @@ impl Written {
 
     pub(super) fn objects(edited: &Edited, changed: &[Id]) -> Option<Box<Self>> {
         let mut written = Self::whole(&edited.document)?;
-        let users = edited.new.indirectly_to(&Vec::from_iter(changed.iter().map(|id| &**id)), |_| true);
+        let users = edited.new.indirectly_to(&changed.iter().map(|id| &**id).collect::<Vec<_>>(), |_| true);
         written.ids = Some(changed.iter().chain(users.into_iter().map(|it| &it.from)).cloned().collect());
         Some(written)
     }
@@ -87,13 +87,15 @@ pub(super) fn refuse_unreadable_values(edited: &Edited, changes: &[(Id, Change)]
     let is_form =
         |change: &Change| matches!(change, Change::Reword(Rewording { content: Content::Rules(_), .. }));
     let forms = changes.iter().filter(|(_, change)| is_form(change));
-    let findings = Vec::from_iter(forms.filter_map(|(id, _)| {
-        let message = Review::new_flaw(
-            new.format(),
-            old.get(id).map(|object| old.source(object)),
-            new.source(new.get(id)?),
-        )?;
-        Some(Finding::error(rule::OBJECTS_RULES, message).at(format!("{id}#rules")))
-    }));
+    let findings: Vec<_> = forms
+        .filter_map(|(id, _)| {
+            let message = Review::new_flaw(
+                new.format(),
+                old.get(id).map(|object| old.source(object)),
+                new.source(new.get(id)?),
+            )?;
+            Some(Finding::error(rule::OBJECTS_RULES, message).at(format!("{id}#rules")))
+        })
+        .collect();
     if findings.is_empty() { Ok(()) } else { Err(ObjectError::Invalid(findings)) }
 }

@@ -59,7 +59,7 @@ impl Attempt<'_> {
         let changes = in_each_version(self, changes, served.clone()).await?;
         let at = at.clone();
         let pace = move || {
-            let served = Vec::from_iter(served.iter().map(Arc::as_ref));
+            let served: Vec<_> = served.iter().map(Arc::as_ref).collect();
             let why =
                 |stop| why_staged(&at, stop, &served, &pins).unwrap_or_else(|error| Some(error.to_string()));
             Ok(changes.iter().find_map(why).map_or(StopPace::Now, StopPace::Staged))
@@ -86,7 +86,7 @@ fn why_staged(
     pins: &[Numbered],
 ) -> Result<Option<String>, ObjectError> {
     let settled = served[0];
-    let id = Change::Stop.resolve(&stop.name, &Vec::from_iter(served.iter().rev().copied()))?;
+    let id = Change::Stop.resolve(&stop.name, &served.iter().rev().copied().collect::<Vec<_>>())?;
     let named = if let ObjectChange::Stop(named) = &stop.change { named.as_deref() } else { None };
     let settled_id = settled.counterpart(&id).unwrap_or_else(|| id.clone());
     let why = match (known_safe_value(settled, &settled_id), force(&id, named, served, pins)?) {

@@ -201,8 +201,8 @@ impl Pins<'_> {
         if !self.write.options.keep_pins && !is_repaired {
             self.refuse_off_at_source(&pin_check.ruling.off_at_source)?;
         }
-        let pins =
-            Vec::from_iter(pin_check.ruling.hits.iter().filter(|hit| hit.effect == Effect::Stops).cloned());
+        let pins: Vec<_> =
+            pin_check.ruling.hits.iter().filter(|hit| hit.effect == Effect::Stops).cloned().collect();
         if pins.is_empty() || self.write.options.mode == Mode::Plan {
             return Ok(());
         }
@@ -255,9 +255,8 @@ impl Pins<'_> {
             .map(|(number, pin)| (number, &**pin))
             .chain(ruling.new.pins.iter().map(|pin| (u64::MAX, pin)));
         let evicted = if ruling.new.pins.is_empty() { Vec::new() } else { pin::evicted(all) };
-        let evicted = Vec::from_iter(
-            evicted.into_iter().filter(|(_, pin)| !pin.is_reminder).map(|(_, pin)| pin.id.clone()),
-        );
+        let evicted: Vec<_> =
+            evicted.into_iter().filter(|(_, pin)| !pin.is_reminder).map(|(_, pin)| pin.id.clone()).collect();
         let lacks_pins = is_unchecked || !evicted.is_empty() || !ruling.new.left_out.is_empty();
         facts.pauses_mirror =
             lacks_pins && directory.follows_mirror(at) && self.write.options.mirror.is_none();
@@ -291,8 +290,8 @@ impl Pins<'_> {
         // Such a write first makes a release with the settled document.
         let replaces = options.when_busy == WhenBusy::Replace && options.pace != Pace::Now;
         let running = if replaces { self.directory.running_rollout(&self.write.at) } else { None };
-        let settled =
-            BTreeMap::from_iter(running.into_iter().flat_map(|running| self.published_at(running.from)));
+        let settled: BTreeMap<_, _> =
+            running.into_iter().flat_map(|running| self.published_at(running.from)).collect();
         let publication = |(id, newest): &(Id, Published)| Publication {
             flag: flag_hash(id),
             settled: settled.get(id).copied(),
@@ -343,7 +342,7 @@ impl Pins<'_> {
             is_emergency: options.pace == Pace::Now,
             by: self.sender.author.name(),
             principal: self.sender.author.principal(),
-            reason: Vec::from_iter(texts.map(String::as_str)).join("; "),
+            reason: texts.map(String::as_str).collect::<Vec<_>>().join("; "),
         }
     }
 

@@ -236,7 +236,7 @@ async fn untested_changes(attempt: &Attempt<'_>, document: &Document) -> Option<
     let running = attempt.directory.running_rollout(at)?;
     // An emergency change does not fail for a warning.
     let ids = Box::pin(rollout_changes_in(attempt, document)).await.ok()??;
-    let shown = Vec::from_iter(ids.iter().take(SHOWN).map(|id| Shown(id).to_string())).join(", ")
+    let shown = ids.iter().take(SHOWN).map(|id| Shown(id).to_string()).collect::<Vec<_>>().join(", ")
         + &and_more(ids.len().saturating_sub(SHOWN));
     let text = format!(
         "all regions get the changes of {shown} from the rollout of version {}, which has not finished: \

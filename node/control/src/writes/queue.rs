@@ -93,7 +93,7 @@ pub(super) async fn enqueue(
         )));
     }
     let queue = directory.queue(at).filter(|(number, _)| drops.iter().all(|it| it.number != *number));
-    let mut queue = BTreeMap::from_iter(queue.map(|(number, other)| (number, &**other)));
+    let mut queue: BTreeMap<_, _> = queue.map(|(number, other)| (number, &**other)).collect();
     let place = Queued { behind: rollout.version, ..place_in_queue(attempt.write, directory) };
     let mutation = if let Some(ticket) = earlier_ticket(attempt, &change) {
         let place = Queued { ticket, others: queue.len().saturating_sub(1), ..place };
@@ -253,7 +253,7 @@ impl Writes {
             job.log.amend(Facts { drops, ..facts }).await?;
         }
         let release = async |queued: &[Numbered]| {
-            let write = write_of(at, head, &Vec::from_iter(queued.iter().map(|(_, change)| &**change)));
+            let write = write_of(at, head, &queued.iter().map(|(_, change)| &**change).collect::<Vec<_>>());
             write.check()?;
             Job::new(&self.0, &sender, &write).releasing(queued).run().await.map(drop)
         };
@@ -324,8 +324,8 @@ async fn value_digests(index: Arc<Index>, ids: Vec<Id>) -> Result<Vec<Option<Dig
 
 /// One write with all of these changes. It is refused if one of their objects changes after `head`.
 fn write_of(at: &EnvironmentRef, head: Version, changes: &[&QueuedChange]) -> Write {
-    let mut accepted =
-        Vec::from_iter(changes.iter().flat_map(|change| change.overrides.accepted.iter().cloned()));
+    let mut accepted: Vec<_> =
+        changes.iter().flat_map(|change| change.overrides.accepted.iter().cloned()).collect();
     accepted.sort_unstable();
     accepted.dedup();
     let options = Options {

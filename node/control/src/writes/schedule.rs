@@ -74,12 +74,12 @@ fn text(policy: &Policy, current: u32, baked_s: u64, is_paused: bool) -> String 
             format!("{stage} in {}", duration_text(left_s))
         }
     });
-    Vec::from_iter(steps).join("; ") + &checks(policy)
+    steps.collect::<Vec<_>>().join("; ") + &checks(policy)
 }
 
 /// The times hold only while a pipeline runs the checks.
 fn checks(policy: &Policy) -> String {
-    let names = Vec::from_iter(policy.required_checks.iter().map(Name::as_str));
+    let names: Vec<_> = policy.required_checks.iter().map(Name::as_str).collect();
     match names.as_slice() {
         [] => String::new(),
         names => format!("; each stage waits for `meridian rollout check` of {}", names.join(", ")),

@@ -70,7 +70,7 @@ impl Keys {
     pub(super) fn review(&self, draft: &mut Draft) {
         let reached =
             draft.documents().flat_map(|edited| payload::reached(&edited.old, &edited.new, &self.targets));
-        let reached = BTreeSet::from_iter(reached).into_iter().map(|name| {
+        let reached = reached.collect::<BTreeSet<_>>().into_iter().map(|name| {
             let keys = self.bound.iter().filter(|targets| targets.contains(&name)).count() as u32;
             Reached { name, keys }
         });

@@ -105,7 +105,7 @@ impl<'a> Votes<'a> {
 
     /// Describes each voter that the majority would need, but that is silent or stale.
     fn missing(&self) -> Vec<String> {
-        let unhealthy = Vec::from_iter(self.remaining.iter().filter(|node| !node.healthy));
+        let unhealthy: Vec<_> = self.remaining.iter().filter(|node| !node.healthy).collect();
         let keeps_majority = 2 * (self.remaining.len() - unhealthy.len()) > self.all;
         if self.remaining.len() == self.all || self.are_too_few() || keeps_majority {
             return Vec::new();
@@ -199,7 +199,7 @@ impl Goal {
             };
             self.lacks(node).map(|why| format!("node {id} {why}"))
         };
-        let mut missing = Vec::from_iter(targets.iter().filter_map(missing));
+        let mut missing: Vec<_> = targets.iter().filter_map(missing).collect();
         if self == Self::Drained {
             missing.extend(Votes::without(targets, nodes).missing());
         }
@@ -268,7 +268,7 @@ fn silent_region(nodes: Vec<u64>) -> impl View {
             "{} marked as drained; the region does not answer, and may still serve clients if it is only cut \
              off. If it is gone permanently, run `meridian member remove {}`",
             node_list(&progress.nodes),
-            Vec::from_iter(progress.nodes.iter().map(u64::to_string)).join(" ")
+            progress.nodes.iter().map(u64::to_string).collect::<Vec<_>>().join(" ")
         )
     })
 }
@@ -363,7 +363,7 @@ mod tests {
                 .into(),
                 ..Default::default()
             };
-            let nodes = Vec::from_iter((1..).zip(members.chars()).map(node));
+            let nodes: Vec<_> = (1..).zip(members.chars()).map(node).collect();
             assert_eq!(Goal::Drained.missing(&[1], &nodes), expected, "{members}");
             assert_eq!(Votes::without(&[1], &nodes).are_too_few(), are_too_few, "{members}");
         }

@@ -96,7 +96,7 @@ pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut d
         let counts = [(environment.pin_count, "pin"), (environment.queued_count, "queued change")];
         let counts =
             counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, noun)| counted(count, noun));
-        format!("{} has {}", environment.name(), Vec::from_iter(counts).join(" and "))
+        format!("{} has {}", environment.name(), counts.collect::<Vec<_>>().join(" and "))
     };
     write_first(environments.iter().map(line).collect(), "pin list` and `meridian queue list", to)?;
     let stops = environments.iter().flat_map(|environment| {
@@ -116,7 +116,7 @@ pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut d
                 stop.text
             )
         };
-        Vec::from_iter(environment.oldest_stops.iter().map(line))
+        environment.oldest_stops.iter().map(line).collect::<Vec<_>>()
     });
     write_first(stops.collect(), "pin list", to)
 }

@@ -276,7 +276,11 @@ impl From<pb::IssuerRule> for Rule {
 
 impl Rule {
     fn claims(&self) -> String {
-        Vec::from_iter(self.conditions.iter().map(|it| format!("{}={}", it.claim, it.pattern))).join(" and ")
+        self.conditions
+            .iter()
+            .map(|it| format!("{}={}", it.claim, it.pattern))
+            .collect::<Vec<_>>()
+            .join(" and ")
     }
 
     fn role(&self) -> String {

@@ -143,7 +143,7 @@ pub(crate) async fn run(client: &Client, command: MemberCommand, output: Output)
     let response = with_details(client.change_members(request)).await;
     let response = response.map_err(|failed| CommandError::of_call(failed.error, failed.advice))?;
     let mut warnings = Vec::new();
-    let voters = Vec::from_iter(response.members.iter().filter(|node| node.role == "voter"));
+    let voters: Vec<_> = response.members.iter().filter(|node| node.role == "voter").collect();
     match &change {
         Change::Add(AddMember { peer_address })
             if voters.iter().any(|it| it.peer_address == *peer_address) =>

@@ -84,7 +84,8 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
 pub(super) async fn note_if_paused(client: &Client, at: &EnvironmentName, output: Output) {
     let Ok(mut details) = environments::details(client, Some(at), |_| true).await else { return };
     let queue = details.take(|environment| &mut environment.queue);
-    let paused = Vec::from_iter(queue.iter().filter(|it| it.item.paused).map(|it| it.item.message.as_str()));
+    let paused: Vec<_> =
+        queue.iter().filter(|it| it.item.paused).map(|it| it.item.message.as_str()).collect();
     if !paused.is_empty() {
         const MAX_NAMED: usize = 3;
         let more = if paused.len() > MAX_NAMED { "; …" } else { "" };

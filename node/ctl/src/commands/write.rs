@@ -100,7 +100,7 @@ fn has_finding(error: &Error, rule: &str) -> bool {
 fn with_pin_hint(error: Error, keep: &str) -> CommandError {
     let Error::Refused { reason, findings, .. } = &error else { return error.into() };
     let stops = findings.iter().filter(|finding| finding.rule == rule::PIN_STOPS);
-    let mut ids = Vec::from_iter(stops.map(|finding| finding.path.as_str()));
+    let mut ids: Vec<_> = stops.map(|finding| finding.path.as_str()).collect();
     ids.sort_unstable();
     ids.dedup();
     let hint = match ids.len() {
@@ -112,7 +112,7 @@ fn with_pin_hint(error: Error, keep: &str) -> CommandError {
             "--keep-pins leaves out what was rolled back; to serve it again, add: --again".to_owned()
         }
         1..=MAX_IDS_IN_HINT => {
-            let over = String::from_iter(ids.iter().map(|id| format!(" --over {}", shell_word(id))));
+            let over: String = ids.iter().map(|id| format!(" --over {}", shell_word(id))).collect();
             format!("{keep}to undo the pinned change and any kill switch on it, add:{over}")
         }
         _ => format!(

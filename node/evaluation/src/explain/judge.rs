@@ -215,6 +215,6 @@ impl RuleOutcome {
 pub(crate) fn short(text: &str) -> String {
     const MAX_CHARS: usize = 100;
     let mut chars = text.chars().map(|c| if c.is_control() { char::REPLACEMENT_CHARACTER } else { c });
-    let shown = String::from_iter(chars.by_ref().take(MAX_CHARS));
+    let shown: String = chars.by_ref().take(MAX_CHARS).collect();
     if chars.next().is_some() { shown + "…" } else { shown }
 }

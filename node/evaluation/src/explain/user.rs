@@ -53,7 +53,7 @@ impl Attributes {
             name: name.clone(),
             kind: kind.unwrap_or(Kind::Text),
         };
-        let mut list = Vec::from_iter(self.kinds.iter().map(attribute));
+        let mut list: Vec<_> = self.kinds.iter().map(attribute).collect();
         list.sort_by_key(|attribute| attribute.kind != Kind::Id);
         list
     }

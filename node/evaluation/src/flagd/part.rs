@@ -217,13 +217,13 @@ impl Part {
         if self.reads.attributes.is_empty() {
             return "a condition is the same for all users".to_owned();
         }
-        Fact::all(&Vec::from_iter(self.reads.attributes.iter().map(fact))).because
+        Fact::all(&self.reads.attributes.iter().map(fact).collect::<Vec<_>>()).because
     }
 }
 
 /// Whether the list is like `["2",2]`, in which the type of an attribute does not matter.
 fn has_values_with_their_texts(items: &[Value]) -> bool {
-    let texts = BTreeSet::from_iter(items.iter().filter_map(Value::as_str));
+    let texts: BTreeSet<_> = items.iter().filter_map(Value::as_str).collect();
     let mut values = items.iter().filter(|item| !item.is_string()).peekable();
     values.peek().is_some() && values.all(|it| kind_of(it).is_some() && texts.contains(&*it.to_string()))
 }

@@ -44,9 +44,13 @@ struct Prober<'a> {
 impl Known {
     pub(crate) fn review(&mut self, document: &[u8], earlier: &Self) -> Result<Vec<Fault>, Unreadable> {
         let set = Set::read(document)?;
-        let outlines = Vec::from_iter(set.flags.iter().map(|Listed { source, .. }| {
-            self.outlines.get(&earlier.outlines, source, || Arc::new(set::outline(source)))
-        }));
+        let outlines: Vec<_> = set
+            .flags
+            .iter()
+            .map(|Listed { source, .. }| {
+                self.outlines.get(&earlier.outlines, source, || Arc::new(set::outline(source)))
+            })
+            .collect();
         let admitted = set.admit(outlines.iter().map(Arc::as_ref));
         let evaluators = hash(set.evaluators_source);
         let mut prober = Prober { evaluators: &set.evaluators, steps: 0 };

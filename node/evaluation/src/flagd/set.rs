@@ -74,11 +74,13 @@ impl<'a> Set<'a> {
 
     /// For each flag, the memory that it adds to the engine, or why the engine leaves it out.
     pub(super) fn admit<'o>(&self, flags: impl Iterator<Item = &'o FlagOutline>) -> Vec<Result<usize, Flaw>> {
-        let costs = Vec::from_iter(flags.map(|flag| {
-            let rule_bytes = if flag.is_enabled { self.rule_bytes(flag)? } else { 0 };
-            Ok(rule_bytes + self.metadata_bytes)
-        }));
-        let bytes = Vec::from_iter(costs.iter().map(|cost| *cost.as_ref().unwrap_or(&0)));
+        let costs: Vec<_> = flags
+            .map(|flag| {
+                let rule_bytes = if flag.is_enabled { self.rule_bytes(flag)? } else { 0 };
+                Ok(rule_bytes + self.metadata_bytes)
+            })
+            .collect();
+        let bytes: Vec<_> = costs.iter().map(|cost| *cost.as_ref().unwrap_or(&0)).collect();
         let admitted = costs.into_iter().zip(affordable(&bytes, MAX_ENGINE_BYTES));
         admitted.map(|(cost, fits)| if fits { cost } else { Err(Flaw::TooLarge) }).collect()
     }

@@ -97,7 +97,7 @@ pub(super) fn write(
     let writer = Writer { project, question };
     let mut walk =
         Walk::new(project, ResolvedUser::new(question.user, question.device, question.visit), surroundings);
-    let shown = Vec::from_iter(project.specs.iter().enumerate().filter(|(_, spec)| writer.is_shown(spec)));
+    let shown: Vec<_> = project.specs.iter().enumerate().filter(|(_, spec)| writer.is_shown(spec)).collect();
     let stores = project.stores.iter().filter(|store| writer.is_own(store.targets.as_deref()));
     let hidden = stores.clone().flat_map(|store| &store.parameters).filter_map(|it| writer.hidden_source(it));
     budget.reserve_for(shown.len() + hidden.count());
@@ -131,9 +131,9 @@ pub(super) fn write(
             };
             Some((&parameter.name, written))
         });
-        (store.name.hashed(question.hash), BTreeMap::from_iter(parameters))
+        (store.name.hashed(question.hash), parameters.collect::<BTreeMap<_, _>>())
     });
-    push_member(&mut json, "param_stores", &BTreeMap::from_iter(stores));
+    push_member(&mut json, "param_stores", &stores.collect::<BTreeMap<_, _>>());
     push_member(&mut json, "hash_used", &question.hash);
     Answer { members: json, left_out }
 }

@@ -57,7 +57,8 @@ impl Subject {
             unvisited.extend(project.dependencies(id));
             let has_share = |rule: &&Rule| rule.pass_percentage != 0.0 && rule.pass_percentage != 100.0;
             let shares = project.specs[id].rules.iter().filter(has_share);
-            let mut read = Vec::from_iter(shares.map(|rule| (id_attributes(&rule.id_type), Some(Kind::Id))));
+            let mut read: Vec<_> =
+                shares.map(|rule| (id_attributes(&rule.id_type), Some(Kind::Id))).collect();
             for comparison in project.conditions_of(id).filter_map(|it| it.comparison()) {
                 read.push((attributes_of(&comparison.source), kind(comparison)));
                 attributes.sources.extend(looked_up_from(&comparison.source));
@@ -206,7 +207,7 @@ impl Narrator<'_> {
     }
 
     fn outcome(&self, rule: &Rule, verdict: Verdict, bucket: Option<u64>) -> RuleOutcome {
-        let facts = Vec::from_iter(rule.conditions.iter().filter_map(|id| self.facts.get(id).cloned()));
+        let facts: Vec<_> = rule.conditions.iter().filter_map(|id| self.facts.get(id).cloned()).collect();
         let outcome = Fact::all(&facts).verdict();
         let Some(bucket) = bucket else {
             return if verdict == Verdict::OutsideShare { outcome.empty_share() } else { outcome };

@@ -51,7 +51,7 @@ impl Flaw {
 pub(super) fn check_patterns(conditions: &mut [Condition]) {
     let cost = |bytes: &dyn Fn(usize, &crate::pattern::Source) -> usize| {
         let sources = conditions.iter().map(Condition::pattern_source).enumerate();
-        Vec::from_iter(sources.map(|(index, source)| source.map_or(0, |source| bytes(index, source))))
+        sources.map(|(index, source)| source.map_or(0, |source| bytes(index, source))).collect::<Vec<_>>()
     };
     let is_read = affordable(&cost(&|_, source| source.reading_bytes()), PATTERNS_BYTES);
     let compiled_bytes = cost(&|index, source| {
@@ -76,7 +76,7 @@ pub(super) fn check_depths(project: &mut Project) -> Vec<SpecId> {
         }
     }
     let mut depths = vec![0; count];
-    let mut order = Vec::from_iter((0..count).filter(|id| open_dependencies[*id] == 0));
+    let mut order: Vec<_> = (0..count).filter(|id| open_dependencies[*id] == 0).collect();
     let mut done = 0;
     while let Some(&id) = order.get(done) {
         done += 1;

@@ -30,7 +30,7 @@ pub(crate) fn review(document: &[u8], knows_countries: bool) -> Result<Vec<Fault
         };
         project.specs[id].flaw.as_ref().map(|flaw| Cause::Spec(id, flaw)).or_else(in_condition)
     };
-    let mut causes = Vec::from_iter((0..project.specs.len()).map(own_cause));
+    let mut causes: Vec<_> = (0..project.specs.len()).map(own_cause).collect();
     for &id in &project.order {
         causes[id] = causes[id].or_else(|| project.dependencies(id).find_map(|other| causes[other]));
     }

@@ -162,7 +162,7 @@ fn after<'a>(text: &'a str, marker: &str) -> Option<&'a str> {
 /// Has at most four parts.
 fn version(rest: &str) -> Option<String> {
     let word = rest.strip_prefix([' ', '/']).unwrap_or(rest).split([' ', ';', '(', ')', '"']).next()?;
-    let mut parts = Vec::from_iter(word.trim_end_matches('+').split_terminator(['.', '_', ',']).take(4));
+    let mut parts: Vec<_> = word.trim_end_matches('+').split_terminator(['.', '_', ',']).take(4).collect();
     // `4.0b2` counts as `4.0`.
     if let Some(minor) = parts.get_mut(1) {
         *minor = minor.split(|it: char| !it.is_ascii_digit()).next()?;
@@ -171,7 +171,7 @@ fn version(rest: &str) -> Option<String> {
 }
 
 fn short_version(rest: &str) -> Option<String> {
-    Some(Vec::from_iter(version(rest)?.split('.').take(3)).join("."))
+    Some(version(rest)?.split('.').take(3).collect::<Vec<_>>().join("."))
 }
 
 fn version_after_processor(rest: &str) -> Option<String> {

@@ -23,8 +23,8 @@ pub(crate) fn new_flaw(old: Option<&str>, new: &str) -> Option<String> {
     let read = |source: &str| serde_json::from_str::<Value>(source).unwrap_or_default();
     let old = old.map(read).unwrap_or_default();
     let new = read(new);
-    let old_strategies = HashSet::<_>::from_iter(items(&old["strategies"]).iter().map(parameters));
-    let old_constraints = HashSet::<_>::from_iter(constraints(&old));
+    let old_strategies: HashSet<_> = items(&old["strategies"]).iter().map(parameters).collect();
+    let old_constraints: HashSet<_> = constraints(&old).collect();
     let mut remaining_bytes = MAX_PATTERNS_BYTES;
     let flaw = with_stack(COMPILING_OPERATORS, || {
         let mut strategies =

@@ -64,7 +64,7 @@ impl<'a> Audit<'a> {
         let used = segments.clone().filter(|(id, _)| used.contains(id)).map(|(_, needs)| needs);
         let owners = features.filter(|feature| feature.is_enabled).chain(used);
         // Sorted, so that all nodes leave out the same patterns.
-        let sources = BTreeSet::from_iter(owners.flat_map(|needs| &needs.patterns).map(|used| &used.what));
+        let sources: BTreeSet<_> = owners.flat_map(|needs| &needs.patterns).map(|used| &used.what).collect();
         let mut audit =
             Self { segments: HashMap::new(), patterns: admit(Vec::from_iter(sources), weigh, is_portable) };
         let findings = segments.map(|(id, needs)| {
@@ -124,10 +124,10 @@ fn admit(
     mut weigh: impl FnMut(&Source) -> Result<usize, Unusable>,
     mut is_portable: impl FnMut(&Source, usize) -> bool,
 ) -> HashMap<&Source, Usability> {
-    let reading = Vec::from_iter(sources.iter().map(|source| source.reading_bytes()));
+    let reading: Vec<_> = sources.iter().map(|source| source.reading_bytes()).collect();
     let readable = sources.iter().zip(affordable(&reading, MAX_ENGINE_BYTES));
-    let weights = Vec::from_iter(readable.map(|(source, is_read)| is_read.then(|| weigh(source))));
-    let bytes = Vec::from_iter(weights.iter().map(|weight| weight.and_then(Result::ok).unwrap_or(0)));
+    let weights: Vec<_> = readable.map(|(source, is_read)| is_read.then(|| weigh(source))).collect();
+    let bytes: Vec<_> = weights.iter().map(|weight| weight.and_then(Result::ok).unwrap_or(0)).collect();
     let judged = sources.into_iter().zip(weights).zip(affordable(&bytes, MAX_PATTERNS_BYTES));
     let outcomes = judged.map(|((source, weight), fits)| {
         let verdict = match weight {

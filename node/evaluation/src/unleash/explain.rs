@@ -85,7 +85,7 @@ impl Family {
                 parents.insert(name.to_owned(), Feature::new(read(parent)?, &mut probes));
             }
         }
-        let features = Vec::from_iter(parents.values().chain([&subject]).map(|it| &it.published));
+        let features: Vec<_> = parents.values().chain([&subject]).map(|it| &it.published).collect();
         let strategies = features.iter().flat_map(|feature| items(&feature["strategies"]));
         let mut segments = BTreeMap::new();
         let mut published_segments = Vec::new();
@@ -140,8 +140,8 @@ impl Feature {
         let mut constraints = Vec::new();
         for strategy in items(&published["strategies"]) {
             let listed = |name: &str, operator: &str, parameter: &str| {
-                let values =
-                    Vec::from_iter(text(&strategy["parameters"][parameter]).split(',').map(str::trim));
+                let values: Vec<_> =
+                    text(&strategy["parameters"][parameter]).split(',').map(str::trim).collect();
                 json!({"contextName": name, "operator": operator, "values": values})
             };
             let own = match text(&strategy["name"]) {
@@ -249,7 +249,7 @@ impl Walk<'_> {
     }
 
     fn strategy(&mut self, strategy: &Value, constraints: &[Probe]) -> Result<RuleOutcome, Unknown> {
-        let mut facts = Vec::from_iter(items(&strategy["segments"]).iter().map(|id| self.segment(id)));
+        let mut facts: Vec<_> = items(&strategy["segments"]).iter().map(|id| self.segment(id)).collect();
         facts.extend(constraints.iter().map(|probe| self.constraint(probe)));
         let verdict = all(facts)?.verdict();
         match (text(&strategy["name"]), Share::of(strategy)) {
@@ -368,7 +368,7 @@ fn hashable(stickiness: &str, group: &str, id: Option<String>) -> Result<String,
 
 /// A condition that fails decides, even if others are unclear.
 fn all(facts: Vec<Result<Fact, Unknown>>) -> Result<Fact, Unknown> {
-    let known = Fact::all(&Vec::from_iter(facts.iter().flatten().cloned()));
+    let known = Fact::all(&facts.iter().flatten().cloned().collect::<Vec<_>>());
     match facts.into_iter().find_map(Result::err) {
         Some(unknown) if known.holds => Err(unknown),
         _ => Ok(known),

@@ -24,9 +24,12 @@ pub(crate) struct Known {
 impl Known {
     pub(crate) fn review(&mut self, document: &[u8], earlier: &Self) -> Result<Vec<Fault>, Unreadable> {
         let published = Document::read(document)?;
-        let features = Vec::from_iter(published.features().map(|source| {
-            self.features.get(&earlier.features, source, || Arc::new(document::needs_of_feature(source)))
-        }));
+        let features: Vec<_> = published
+            .features()
+            .map(|source| {
+                self.features.get(&earlier.features, source, || Arc::new(document::needs_of_feature(source)))
+            })
+            .collect();
         let mut segments = Vec::new();
         let mut segment_indexes = HashMap::new();
         for listed in published.segments() {
@@ -41,7 +44,7 @@ impl Known {
             |source, bytes| self.portable.get(&earlier.portable, source, || source.is_portable(bytes)),
         );
         let lost = features.iter().filter(|feature| feature.is_enabled && audit.turns_off(feature));
-        let lost = HashSet::<&str>::from_iter(lost.map(|feature| feature.name.as_str()));
+        let lost: HashSet<&str> = lost.map(|feature| feature.name.as_str()).collect();
         let faults = features.iter().enumerate().filter_map(|(index, feature)| {
             let finding = audit.finding(feature).or_else(|| lost_parent(feature, &lost))?;
             let owner = match finding.segment {

@@ -87,14 +87,14 @@ fn flagd_fractional_hashes_as_the_metadata_says() {
 #[test]
 fn flagd_fractional_hashes_any_value_as_cbor() {
     let arguments = [json!({"var": "x"})].into_iter().chain((0..100).map(|bucket| json!([bucket])));
-    let variants = Context::from_iter((0..100).map(|bucket| (bucket.to_string(), json!(bucket))));
-    let flag = json!({"state": "ENABLED", "variants": variants, "targeting": {"fractional": Vec::from_iter(arguments)}});
+    let variants: Context = (0..100).map(|bucket| (bucket.to_string(), json!(bucket))).collect();
+    let flag = json!({"state": "ENABLED", "variants": variants, "targeting": {"fractional": arguments.collect::<Vec<_>>()}});
     let set = json!({"flags": {"f": flag}, "metadata": {"fractionalHash": "cbor"}});
     let engine = flagd::Engine::new(set.to_string().as_bytes()).unwrap();
     let values =
         json!([2_f64.powi(-24), f64::from(f32::MAX), -1.5, 0.1, 3.0, -300, {"bb": [null], "c": true}]);
     let buckets = values.as_array().unwrap().iter().map(|value| variant(&engine, &json!({"x": value})));
-    assert_eq!(Vec::from_iter(buckets), ["89", "36", "87", "2", "36", "18", "65"]);
+    assert_eq!(buckets.collect::<Vec<_>>(), ["89", "36", "87", "2", "36", "18", "65"]);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn flagd_answers_keep_numbers_reasons_and_metadata() {
         r#"off - DISABLED {"team":"web","tier":1}"#,
         r#"open - DEFAULT {"team":"web","tier":1}"#,
     ];
-    assert_eq!(Vec::from_iter(answers), expected);
+    assert_eq!(answers.collect::<Vec<_>>(), expected);
     assert!(engine.is_quick());
 }
 
@@ -139,20 +139,20 @@ fn flagd_loops_run_through_the_largest_context() {
 fn flagd_flags_that_exhaust_a_budget_leave_steps_for_the_last_flag() {
     let flag = |rule: Value| json!({"state": "ENABLED", "variants": {"true": 1}, "targeting": rule});
     let endless = (0..6).fold(json!(true), |body, _| json!({"all": [vec![0; 100], body]}));
-    let mut flags = Context::from_iter((0..30).map(|n| (format!("endless {n}"), flag(endless.clone()))));
+    let mut flags: Context = (0..30).map(|n| (format!("endless {n}"), flag(endless.clone()))).collect();
     flags.insert("last".to_owned(), flag(json!({"all": [vec![0; 100], true]})));
     let engine = flagd::Engine::new(json!({"flags": flags}).to_string().as_bytes()).unwrap();
     let mut budget = Budget::new(1 << 20);
     let results = engine.evaluate(&mut flagd::User::new(Context::new(), 0), &mut budget);
     let passed = results.iter().filter(|(_, result)| result.is_ok()).map(|(flag, _)| &*flag.key);
-    assert_eq!(Vec::from_iter(passed), ["last"]);
+    assert_eq!(passed.collect::<Vec<_>>(), ["last"]);
     assert!(budget.is_exceeded() && budget.spent() <= 3 << 19);
 }
 
 #[test]
 fn flagd_flag_that_is_too_large_or_unreadable_fails_alone() {
     let twice = |n: u32| json!({"or": [{"$ref": format!("e{}", n + 1)}, {"$ref": format!("e{}", n + 1)}]});
-    let mut evaluators = Context::from_iter((0..30).map(|n| (format!("e{n}"), twice(n))));
+    let mut evaluators: Context = (0..30).map(|n| (format!("e{n}"), twice(n))).collect();
     evaluators.insert("e30".to_owned(), "x".repeat(100_000).into());
     let flag = |state: &str, rule: Value| json!({"state": state, "variants": {"true": 1}, "targeting": rule});
     let flags = json!({
@@ -166,7 +166,7 @@ fn flagd_flag_that_is_too_large_or_unreadable_fails_alone() {
     let results = engine.evaluate(&mut flagd::User::new(Context::new(), 0), &mut Budget::full());
     let outcomes =
         results.into_iter().map(|(_, result)| result.map_or_else(|it| it.code(), |it| it.reason.as_str()));
-    assert_eq!(Vec::from_iter(outcomes), ["GENERAL", "DISABLED", "TARGETING_MATCH", "PARSE_ERROR"]);
+    assert_eq!(outcomes.collect::<Vec<_>>(), ["GENERAL", "DISABLED", "TARGETING_MATCH", "PARSE_ERROR"]);
     assert!(engine.memory_bytes() < 1 << 20);
 }
 
@@ -186,7 +186,7 @@ fn constrained(name: &str, operator: &str, value: &str) -> Value {
 
 fn enabled(engine: &unleash::Engine, user: &Value) -> String {
     let user = unleash::User::new(context(user)).or_address(Some([10, 0, 0, 1].into()));
-    Vec::from_iter(engine.enabled(&user, &mut Budget::full()).iter().map(|toggle| toggle.name)).join(" ")
+    engine.enabled(&user, &mut Budget::full()).iter().map(|toggle| toggle.name).collect::<Vec<_>>().join(" ")
 }
 
 #[test]
@@ -225,9 +225,8 @@ fn unleash_feature_that_would_crash_the_library_costs_only_itself() {
 
 #[test]
 fn unleash_patterns_take_linear_time_and_the_largest_give_way() {
-    let mut all = Vec::from_iter(
-        (0..20).map(|n| constrained(&format!("f{n:02}"), "REGEX", &format!(r"\w{{150}}{n}|a"))),
-    );
+    let mut all: Vec<_> =
+        (0..20).map(|n| constrained(&format!("f{n:02}"), "REGEX", &format!(r"\w{{150}}{n}|a"))).collect();
     all.push(constrained("small", "REGEX", "^(a+)+$"));
     let engine = features(&all.into(), &json!([]));
     let on = enabled(&engine, &json!({"plan": "aaa"}));
@@ -240,7 +239,7 @@ fn unleash_patterns_take_linear_time_and_the_largest_give_way() {
 fn unleash_segments_and_patterns_are_paid_for_once_and_disabled_features_not_at_all() {
     let email =
         json!({"contextName": "email", "operator": "REGEX", "value": r"^[\w.+-]{1,64}@example\.com$"});
-    let ids = json!({"contextName": "userId", "operator": "IN", "values": Vec::from_iter((0..10_000).map(|n| n.to_string()))});
+    let ids = json!({"contextName": "userId", "operator": "IN", "values": (0..10_000).map(|n| n.to_string()).collect::<Vec<_>>()});
     let segments = json!([{"id": 1, "constraints": [email, ids]}]);
     let strategies = json!([{"name": "default", "segments": [1], "constraints": [email]}]);
     let users = |count: usize, is_enabled: bool| {

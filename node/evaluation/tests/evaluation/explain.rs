@@ -220,7 +220,8 @@ fn flagd_share_is_unclear_only_where_the_two_hashes_differ() {
         let expected = if text.gets == cbor.gets { &text.gets } else { "metadata.fractionalHash" };
         let explanation = attempt(Format::Flagd, &open, "flag/f", &user).unwrap();
         assert_gets(&explanation, expected);
-        let both = Vec::from_iter(explanation.alternatives.iter().map(|it| (&*it.fractional_hash, &it.gets)));
+        let both: Vec<_> =
+            explanation.alternatives.iter().map(|it| (&*it.fractional_hash, &it.gets)).collect();
         if text.gets == cbor.gets {
             assert!(both.is_empty(), "{explanation}");
         } else {

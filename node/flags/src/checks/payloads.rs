@@ -31,8 +31,8 @@ pub fn payloads(old: &Index, new: &Index, bound: &BTreeSet<String>, limits: &Lim
     let mut by_rule = BTreeMap::<_, Vec<_>>::new();
     for target in targets {
         let names = std::slice::from_ref(target);
-        let before = Vec::from_iter(Selection::of_names(old, names).objects());
-        let after = Vec::from_iter(Selection::of_names(new, names).objects());
+        let before: Vec<_> = Selection::of_names(old, names).objects().collect();
+        let after: Vec<_> = Selection::of_names(new, names).objects().collect();
         let is_kept = |id: &str| after.binary_search_by_key(&id, |object| &object.id).is_ok();
         let tally = Tally::new(before.iter().copied().filter(|object| is_counted(object)), is_kept, &edits);
         let growth = size(old_sizes.of(&before), new_sizes.of(&after), limits);
@@ -174,7 +174,7 @@ mod tests {
             edit(n, &mut flag);
             (format!("f{n:03}"), flag)
         });
-        json!({"flags": Value::from_iter(flags), "metadata": {"flagSetId": "backend"}})
+        json!({"flags": flags.collect::<Value>(), "metadata": {"flagSetId": "backend"}})
     }
 
     #[test]
@@ -250,7 +250,7 @@ mod tests {
         for target in ["web", "ios", "other"] {
             let targets = Targets::new([target]).unwrap();
             let selection = Selection::new(&pair[1], &targets);
-            let sum = Sizes::new(&pair[1]).of(&Vec::from_iter(selection.objects()));
+            let sum = Sizes::new(&pair[1]).of(&selection.objects().collect::<Vec<_>>());
             assert!(sum.abs_diff(selection.payload().len() as u64) < 20, "{target}: {sum}");
         }
     }

@@ -206,10 +206,10 @@ impl<'a> Scope<'a> {
         if dialect(new.format()).expands || self.ids.contains(REST) {
             return None;
         }
-        let ids = Vec::from_iter(self.ids.iter().copied());
+        let ids: Vec<_> = self.ids.iter().copied().collect();
         let named = new.indirectly_from(&ids, |_| true).into_iter().map(|reference| &*reference.to);
         let needed: HashSet<&str> = named.chain(ids).collect();
-        let objects = Vec::from_iter(new.objects().iter().filter(|object| needed.contains(&*object.id)));
+        let objects: Vec<_> = new.objects().iter().filter(|object| needed.contains(&*object.id)).collect();
         let keys = objects.iter().flat_map(|object| new.conditions_of(object));
         let conditions = keys.filter_map(|key| Some(&new.conditions.get(&*key)?.span));
         let spans = objects.iter().map(|object| &object.span).chain(conditions);

@@ -117,7 +117,7 @@ pub(super) fn with_new_segments(
     if new.is_empty() || others.iter().all(|(_, change)| kind(change).is_none()) {
         return Ok(None);
     }
-    Ok(Some(index.edited(edit(index, &Vec::from_iter(new.into_iter().cloned()))?)?))
+    Ok(Some(index.edited(edit(index, &new.into_iter().cloned().collect::<Vec<_>>())?)?))
 }
 
 /// A new flag with the members that the operator has given.

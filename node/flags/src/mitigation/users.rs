@@ -53,7 +53,8 @@ impl Choices {
         let branches = flag.rules.iter().chain([&for_others]).map(|rule| {
             let source = Node::of(if rule.source.is_empty() { "{}" } else { &rule.source });
             let seed = (grammar.seed)(Node::of(&text), source).into_iter();
-            let seed = format!("{:?}", Vec::from_iter(seed.map(|part| part.map(|it| canonical(it.text())))));
+            let seed =
+                format!("{:?}", seed.map(|part| part.map(|it| canonical(it.text()))).collect::<Vec<_>>());
             let spans = spans(&flag, rule, &seed);
             Branch { conditions: rule.conditions.clone(), spans, seed, detail: rule.detail.clone() }
         });
@@ -75,7 +76,7 @@ impl Choices {
             return (safe == Some("true") || self.includes(new))
                 && (safe == Some("false") || new.includes(self));
         }
-        let after = Vec::from_iter(new.reached(self));
+        let after: Vec<_> = new.reached(self).collect();
         self.reached(new).all(|old| {
             let mut met = after.iter().filter(|new| new.position <= old.latest && old.position <= new.latest);
             met.all(|new| old.branch.only_moves_to(safe, new.branch))

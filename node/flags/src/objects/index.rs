@@ -69,7 +69,7 @@ impl Index {
         objects.sort_by(|(a, _), (b, _)| a.id.cmp(&b.id));
         let (objects, traces): (Vec<_>, Vec<_>) = objects.into_iter().unzip();
         references.sort_by(|a, b| a.from.cmp(&b.from));
-        let mut incoming = Vec::from_iter(0..references.len());
+        let mut incoming: Vec<_> = (0..references.len()).collect();
         incoming.sort_by_key(|position| &references[*position].to);
         let digest = Digest(rest_digest.finalize().into());
         let rest = Object {
@@ -259,7 +259,7 @@ impl Index {
     pub fn differing<'a>(&'a self, other: &'a Self) -> Vec<&'a Id> {
         let objects = without_equal_ends(&self.objects, &other.objects, is_same_object);
         let ids = objects.into_iter().flatten().chain([&self.rest]).map(|object| &object.id);
-        BTreeSet::from_iter(ids.filter(|id| self.differs(other, id))).into_iter().collect()
+        ids.filter(|id| self.differs(other, id)).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     pub fn differs(&self, other: &Self, id: &str) -> bool {
@@ -329,7 +329,7 @@ fn reach<'a, I: Iterator<Item = &'a Reference>>(
     other_end: impl Fn(&'a Reference) -> &'a Id,
 ) -> Vec<&'a Reference> {
     let mut seen: HashSet<&str> = ids.iter().copied().collect();
-    let (mut found, mut done) = (Vec::from_iter(ids.iter().flat_map(|id| step(id))), 0);
+    let (mut found, mut done) = (ids.iter().flat_map(|id| step(id)).collect::<Vec<_>>(), 0);
     while let Some(id) = found.get(done).map(|reference| &**other_end(reference)) {
         if seen.insert(id) {
             found.extend(step(id));

@@ -170,7 +170,7 @@ pub fn why_no_flag(index: &Index, id: &str) -> Option<ObjectError> {
 fn children(container: Node<'_>) -> Vec<(Cow<'_, str>, Node<'_>)> {
     let mut children = container.members();
     for item in container.items() {
-        children.extend(BTreeSet::from_iter(names(item)).into_iter().map(|name| (name, item)));
+        children.extend(names(item).collect::<BTreeSet<_>>().into_iter().map(|name| (name, item)));
     }
     children
 }
@@ -209,7 +209,7 @@ fn only<T>(all: impl IntoIterator<Item = T>) -> Option<T> {
 fn values_at<'a>(index: &'a Index, path: &str, label: Option<&str>) -> Vec<Node<'a>> {
     let entries =
         index.objects().iter().filter(|it| it.of_type == Type::Entry && path.starts_with(it.name()));
-    let entries = Vec::from_iter(entries.map(|it| (Cow::from(it.name()), Node::of(index.source(it)))));
+    let entries: Vec<_> = entries.map(|it| (Cow::from(it.name()), Node::of(index.source(it)))).collect();
     let mut open = vec![(entries, path, label)];
     let mut found = Vec::new();
     while let Some((entries, path, label)) = open.pop() {

@@ -141,7 +141,7 @@ impl<'a> Scan<'a> {
             return false;
         }
         let Some((object, trace)) = earlier.traced(id) else { return false };
-        let keys = Vec::from_iter(trace.condition_keys.lines().filter_map(|key| Node::of(key).string()));
+        let keys: Vec<_> = trace.condition_keys.lines().filter_map(|key| Node::of(key).string()).collect();
         let is_same = |key: &Cow<'_, str>| {
             let [old, new] = [&earlier.conditions, &self.conditions].map(|all| Some(all.get(&**key)?.digest));
             old == new

@@ -138,9 +138,9 @@ impl<'a> Forcing<'a> {
         let present = value_at(self.object(), path).map_or_else(Vec::new, Node::items);
         let missing =
             names.iter().filter(|name| present.iter().all(|it| it.string().as_deref() != Some(name)));
-        let missing = Vec::from_iter(missing.map(|name| quoted(name)));
+        let missing: Vec<_> = missing.map(|name| quoted(name)).collect();
         if !missing.is_empty() {
-            let all = Vec::from_iter(present.iter().map(|item| item.text().to_owned()).chain(missing));
+            let all: Vec<_> = present.iter().map(|item| item.text().to_owned()).chain(missing).collect();
             self.replace(path, &format!("[{}]", all.join(",")));
         }
     }

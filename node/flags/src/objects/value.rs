@@ -164,7 +164,7 @@ pub fn changed_values(old: &Index, new: &Index, id: &str) -> [String; 2] {
         return [before, after].map(|value| value.0.as_deref().map(short_value).unwrap_or_default());
     }
     let more = (count > MAX_FIELDS).then(|| format!("{} more", count - MAX_FIELDS));
-    sides.map(|side| Vec::from_iter(side.into_iter().chain(more.clone())).join(", "))
+    sides.map(|side| side.into_iter().chain(more.clone()).collect::<Vec<_>>().join(", "))
 }
 
 /// The paths of the first members that differ, without their values. `None` if the object differs only as a whole.
@@ -256,9 +256,9 @@ fn visit(values: Values<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[Str
 
 /// Two keys of an `old` map in its order, if the `new` one has them the other way round.
 fn first_swap(old: Option<Node<'_>>, new: Option<Node<'_>>) -> Option<[String; 2]> {
-    let places = BTreeMap::from_iter(new?.members().into_iter().map(|(key, _)| key).zip(0_usize..));
-    let common =
-        Vec::from_iter(old?.members().into_iter().filter_map(|(key, _)| places.get_key_value(&*key)));
+    let places: BTreeMap<_, _> = new?.members().into_iter().map(|(key, _)| key).zip(0_usize..).collect();
+    let common: Vec<_> =
+        old?.members().into_iter().filter_map(|(key, _)| places.get_key_value(&*key)).collect();
     let swapped = common.windows(2).find(|pair| pair[0].1 > pair[1].1)?;
     Some([swapped[0].0.to_string(), swapped[1].0.to_string()])
 }

@@ -28,11 +28,10 @@ impl Below {
         served: &[&Index],
         next: &Index,
     ) -> Option<Self> {
-        let pinned = BTreeSet::from_iter(
-            pins.iter().filter(|(_, pin)| pin.cause != Cause::Off).map(|(_, pin)| &pin.id),
-        );
+        let pinned: BTreeSet<_> =
+            pins.iter().filter(|(_, pin)| pin.cause != Cause::Off).map(|(_, pin)| &pin.id).collect();
         let flags = stopped.iter().filter(|(id, _)| pinned.contains(&object_of(next, id)));
-        let flags = BTreeMap::from_iter(flags.cloned());
+        let flags: BTreeMap<_, _> = flags.cloned().collect();
         Some(Self {
             objects: flags.keys().map(|id| object_of(next, id)).collect(),
             served: served.iter().map(|served| lift(served, &flags)).collect::<Option<_>>()?,
@@ -60,7 +59,7 @@ impl<'a> StepsBelow<'a> {
                     && held(old, pin).is_some()
                     && held(new, pin).is_some()
             });
-            let flags = BTreeMap::from_iter(stops.map(|pin| (pin.id.clone(), last_published(pin))));
+            let flags: BTreeMap<_, _> = stops.map(|pin| (pin.id.clone(), last_published(pin))).collect();
             Some([lift(old, &flags)?, lift(new, &flags)?])
         });
         Self { served, lifted: lifted.collect() }
@@ -88,10 +87,12 @@ fn lift(document: &Index, flags: &BTreeMap<Id, Published>) -> Option<Index> {
         return None;
     }
     let present = flags.iter().filter(|(id, _)| document.get(id).is_some_and(|flag| flag.enabled.is_some()));
-    let resumes = Vec::from_iter(present.map(|(id, published)| {
-        // A resume deletes a stub with either switch.
-        let published = if *published == Published::Off { Published::Off } else { Published::On };
-        (id.clone(), Change::Resume(Resumption { published, before: None }))
-    }));
+    let resumes: Vec<_> = present
+        .map(|(id, published)| {
+            // A resume deletes a stub with either switch.
+            let published = if *published == Published::Off { Published::Off } else { Published::On };
+            (id.clone(), Change::Resume(Resumption { published, before: None }))
+        })
+        .collect();
     document.edited(edits::edit(document, &resumes).ok()?).ok()
 }

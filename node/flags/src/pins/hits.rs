@@ -91,13 +91,13 @@ impl Writer {
         below: Option<&Below>,
     ) -> Vec<PinHit> {
         let pins = pins.iter().filter(|(_, pin)| !pin.is_of_list());
-        let returns =
-            Vec::from_iter(pins.map(|(number, pin)| (*number, pin, return_in_write(next, below, pin))));
+        let returns: Vec<_> =
+            pins.map(|(number, pin)| (*number, pin, return_in_write(next, below, pin))).collect();
         // An operator who corrects one of the objects of a take-back has dealt with it.
         let corrected = returns
             .iter()
             .filter(|(_, pin, found)| pin.cause == Cause::TakenBack && *found != Return::WholeObject);
-        let corrected = BTreeSet::from_iter(corrected.map(|(_, pin, _)| pin.version));
+        let corrected: BTreeSet<_> = corrected.map(|(_, pin, _)| pin.version).collect();
         let hits = returns.into_iter().filter_map(|(number, pin, found)| {
             let is_whole = match pin.cause {
                 Cause::TakenBack if self.pinning.mode != PinMode::Strict => !corrected.contains(&pin.version),
@@ -331,7 +331,7 @@ fn return_in_write(next: &Index, below: Option<&Below>, pin: &Pin) -> Return {
 fn return_below(below: &Below, pin: &Pin) -> Return {
     let Pinned::Object { fields, .. } = &pin.pinned else { return Return::Nothing };
     let next = ObjectValue::of(&below.next, &pin.id);
-    let served = Vec::from_iter(below.served.iter().map(|served| ObjectValue::of(served, &pin.id)));
+    let served: Vec<_> = below.served.iter().map(|served| ObjectValue::of(served, &pin.id)).collect();
     let returns = fields.iter().any(|field| {
         next.has(&field.path, field.was) && served.iter().any(|served| !served.has(&field.path, field.was))
     });

@@ -73,9 +73,8 @@ pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
         ruling.find_other_items(pins, &steps);
     }
     // A reminder says nothing that the pin itself says too.
-    let told = BTreeSet::from_iter(
-        ruling.hits.iter().filter(|hit| !hit.pin.is_reminder).map(|hit| hit.pin.id.clone()),
-    );
+    let told: BTreeSet<_> =
+        ruling.hits.iter().filter(|hit| !hit.pin.is_reminder).map(|hit| hit.pin.id.clone()).collect();
     for hit in ruling.hits.iter_mut().filter(|hit| hit.pin.is_reminder && told.contains(&hit.pin.id)) {
         hit.effect = Effect::Adopted;
     }
@@ -84,7 +83,7 @@ pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
 
 fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) -> Ruling {
     let (stops, others): (Vec<_>, Vec<_>) = pins.iter().cloned().partition(|(_, pin)| pin.stop.is_some());
-    let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
+    let served: Vec<_> = write.served.iter().map(Arc::as_ref).collect();
     let Some(sent) = &write.sent else {
         if writer.takes_rollout_back() {
             return Ruling::default();
@@ -126,8 +125,8 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     });
     // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
     let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
-    let stopped =
-        Vec::from_iter(ruling.published.iter().filter(|(id, _)| in_force.get(id).is_some()).cloned());
+    let stopped: Vec<_> =
+        ruling.published.iter().filter(|(id, _)| in_force.get(id).is_some()).cloned().collect();
     let mut hits = judge_other_pins(writer, &others, &stopped, write, &mut next);
     // A resume must not delete a flag that a pin has kept.
     for (id, published) in ruling.published.iter_mut().filter(|(_, it)| *it == Published::Absent) {
@@ -153,13 +152,13 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
 
     if let Some(newest) = served.last() {
         let changed = changed_ids(newest, &next);
-        let mut ids = BTreeSet::from_iter(changed.iter().map(|changed| changed.id.clone()));
+        let mut ids: BTreeSet<_> = changed.iter().map(|changed| changed.id.clone()).collect();
         if let [settled, _] = served[..] {
             let is_pinned = write.makes.is_some() || writer.reminds(write.maker);
             ids.extend(is_pinned.then(|| changed_ids(settled, &next)).into_iter().flatten().map(|it| it.id));
             ruling.settled = write.replaces.then(|| in_force.in_version(settled).force(settled)).flatten();
         }
-        let steps = Vec::from_iter(served.iter().map(|old| Step { old, new: &next }));
+        let steps: Vec<_> = served.iter().map(|old| Step { old, new: &next }).collect();
         let below = write.makes.map(|_| StepsBelow::new(&stops, &steps));
         let below = below.as_ref().map_or_else(Vec::new, StepsBelow::steps);
         for id in &ids {
@@ -300,7 +299,7 @@ fn judge_other_pins(
     write: &WholeWrite<'_>,
     next: &mut Arc<Index>,
 ) -> Vec<PinHit> {
-    let served = Vec::from_iter(write.served.iter().map(Arc::as_ref));
+    let served: Vec<_> = write.served.iter().map(Arc::as_ref).collect();
     let mut below = Below::new(pins, stopped, &served, next);
     let mut hits = writer.hits_below_stops(pins, &served, next, below.as_ref());
     let mut stopping = Vec::new();
@@ -311,8 +310,8 @@ fn judge_other_pins(
         below = Below::new(pins, stopped, &served, next);
         hits = writer.hits_below_stops(pins, &served, next, below.as_ref());
     }
-    let kept_ids = BTreeSet::from_iter(stopping.iter().map(|hit| hit.pin.id.clone()));
-    let numbers = BTreeSet::from_iter(stopping.iter().map(|hit| hit.number));
+    let kept_ids: BTreeSet<_> = stopping.iter().map(|hit| hit.pin.id.clone()).collect();
+    let numbers: BTreeSet<_> = stopping.iter().map(|hit| hit.number).collect();
     hits.retain(|hit| {
         // The files have not adopted what the leader has put in.
         let is_put_in = hit.effect == Effect::Adopted && kept_ids.contains(&hit.pin.id);
@@ -322,7 +321,7 @@ fn judge_other_pins(
     });
     let kept = stopping.into_iter().map(|hit| PinHit { effect: Effect::Kept, ..hit });
     // What the changed document does to a pin comes last, and so wins.
-    BTreeMap::from_iter(kept.chain(hits).map(|hit| (hit.number, hit))).into_values().collect()
+    kept.chain(hits).map(|hit| (hit.number, hit)).collect::<BTreeMap<_, _>>().into_values().collect()
 }
 
 /// The document with the state of each pin that stops it. `None` if no pin does, or if that gives no valid document.
@@ -373,8 +372,8 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     hits.sort_by_key(|hit| hit.number);
     let mut ruling = Ruling { hits, ..Ruling::default() };
 
-    let by_id = BTreeMap::from_iter(named.iter().map(|named| (&named.id, named)));
-    let served = Vec::from_iter(steps.iter().map(|step| step.old));
+    let by_id: BTreeMap<_, _> = named.iter().map(|named| (&named.id, named)).collect();
+    let served: Vec<_> = steps.iter().map(|step| step.old).collect();
     for (number, pin) in stops {
         // A stop that the running rollout ends does not bind the newest document.
         let bound = &steps[..steps.len().saturating_sub(usize::from(pin.ends_with.is_some()))];
@@ -447,7 +446,7 @@ fn pin_objects(
     ruling: &mut Ruling,
 ) {
     let kept = ruling.hits.iter().filter(|hit| hit.effect == Effect::Kept).map(|hit| hit.pin.id.clone());
-    let kept = BTreeSet::from_iter(kept);
+    let kept: BTreeSet<_> = kept.collect();
     let mut remaining = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
     let mut named = Vec::from_iter(named);
     named.sort_by_key(|named| (named.intent != Intent::Stop, named.intent != Intent::Off));

@@ -42,20 +42,23 @@ pub struct Layered {
 impl Layer<'_> {
     pub fn edit(&self, changes: &[(Id, Change)], options: Options<'_>) -> Result<Layered, ObjectError> {
         let Self { served, version, pins, .. } = *self;
-        let changes = Vec::from_iter(changes.iter().map(|(id, change)| match change {
-            Change::Force(stop) if !planted("one-stop-for-both-versions") => {
-                (id.clone(), Change::Force(Arc::new(self.own_stop(id, stop))))
-            }
-            _ => (id.clone(), self.unmarked(id, change).unwrap_or_else(|| change.clone())),
-        }));
-        let named = BTreeMap::from_iter(changes.iter().map(|(id, change)| (id, change)));
+        let changes: Vec<_> = changes
+            .iter()
+            .map(|(id, change)| match change {
+                Change::Force(stop) if !planted("one-stop-for-both-versions") => {
+                    (id.clone(), Change::Force(Arc::new(self.own_stop(id, stop))))
+                }
+                _ => (id.clone(), self.unmarked(id, change).unwrap_or_else(|| change.clone())),
+            })
+            .collect();
+        let named: BTreeMap<_, _> = changes.iter().map(|(id, change)| (id, change)).collect();
         let recorded = |id: &Id| stop_of(pins, id)?.published_at(version);
         let all = Stops::of(served, pins);
         let mut staying = Stops::of(served, self.staying);
 
         // Two stops of one boolean would take each other's value for the published one.
         let place = |id: &Id| Some(served.get(id)?.span.start);
-        let by_place = BTreeMap::from_iter(staying.0.keys().filter_map(|id| Some((place(id)?, id))));
+        let by_place: BTreeMap<_, _> = staying.0.keys().filter_map(|id| Some((place(id)?, id))).collect();
         for (id, _) in changes.iter().filter(|(id, change)| is_stop(change) && all.get(id).is_none()) {
             if let Some(other) = place(id).and_then(|place| by_place.get(&place)) {
                 let problem = format!("it is stopped as {}: name that path", Shown(other));
@@ -65,13 +68,17 @@ impl Layer<'_> {
 
         // A switch reaches only its own object. An edit also meets the references that other stops hide or serve.
         let top = |id: &Id| served.owner(id).unwrap_or_else(|| id.clone());
-        let touched = BTreeSet::from_iter(named.keys().map(|id| top(id)));
+        let touched: BTreeSet<_> = named.keys().map(|id| top(id)).collect();
         let meets_all = served.format() != Format::Json && named.values().any(|change| !change.is_switch());
-        let lifts = BTreeSet::from_iter(all.0.keys().filter(|id| match named.get(id) {
-            _ if planted("edits-see-the-stop") => false,
-            Some(Change::Force(stop)) => !stop.holds_in(served, id),
-            _ => staying.get(id).is_some() && (meets_all || touched.contains(&top(id))),
-        }));
+        let lifts: BTreeSet<_> = all
+            .0
+            .keys()
+            .filter(|id| match named.get(id) {
+                _ if planted("edits-see-the-stop") => false,
+                Some(Change::Force(stop)) => !stop.holds_in(served, id),
+                _ => staying.get(id).is_some() && (meets_all || touched.contains(&top(id))),
+            })
+            .collect();
         let base = lift(served, lifts.iter().map(|id| (*id, recorded(id).unwrap_or(Published::On))))?;
 
         let (edited, mut warnings) = edits::check(&base, &changes, edits::edit(&base, &changes)?, options)?;
@@ -86,7 +93,7 @@ impl Layer<'_> {
 
         let rewritten =
             changes.iter().filter(|(_, change)| matches!(change, Change::Put(_) | Change::Reword(_)));
-        let rewritten = Vec::from_iter(rewritten.filter_map(|(id, _)| served.get(id)));
+        let rewritten: Vec<_> = rewritten.filter_map(|(id, _)| served.get(id)).collect();
         let published = |id: &Id| {
             let change = named.get(id).copied();
             let is_stop = change.is_some_and(is_stop);
@@ -175,7 +182,7 @@ fn lift<'a>(
 ) -> Result<Arc<Index>, ObjectError> {
     let resume =
         |(id, published): (&Id, _)| (id.clone(), Change::Resume(Resumption { published, before: None }));
-    let resumes = Vec::from_iter(BTreeMap::from_iter(flags.map(resume)));
+    let resumes = Vec::from_iter(flags.map(resume).collect::<BTreeMap<_, _>>());
     if resumes.is_empty() {
         return Ok(document.clone());
     }

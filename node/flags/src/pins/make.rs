@@ -55,7 +55,7 @@ impl NewPins {
             return;
         }
         let was = steps.iter().map(|step| switched_on(&self.read(step.old, id), id).hash_at(&[]));
-        let was = BTreeSet::from_iter(was.filter(Option::is_some)).into_iter().collect();
+        let was = was.filter(Option::is_some).collect::<BTreeSet<_>>().into_iter().collect();
         let mut objects = steps.iter().filter_map(|step| step.new.get(id));
         let stopped =
             objects.next().filter(|first| first.is_stopped && objects.all(|other| other.is_stopped));
@@ -180,7 +180,7 @@ impl Maker {
                 match added.iter().len() + removed.iter().len() {
                     0 => return None,
                     1..=MAX_PINNED_IDS => {
-                        let added = BTreeSet::from_iter(added.iter());
+                        let added: BTreeSet<_> = added.iter().collect();
                         let removed = removed.iter().filter(|hash| !added.contains(hash)).collect();
                         Pinned::Ids { added, removed }
                     }

@@ -44,7 +44,7 @@ impl Stops {
     /// The document with each stop that it can hold. `None` if that is the document itself.
     pub fn force(&self, document: &Index) -> Option<Index> {
         let missing = self.0.iter().filter(|(id, stop)| !stop.holds_in(document, id));
-        let changes = Vec::from_iter(missing.map(|(id, stop)| (id.clone(), Change::Force(stop.clone()))));
+        let changes: Vec<_> = missing.map(|(id, stop)| (id.clone(), Change::Force(stop.clone()))).collect();
         if changes.is_empty() {
             return None;
         }

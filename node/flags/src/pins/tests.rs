@@ -233,7 +233,7 @@ fn list_pin_stops_only_a_change_of_its_ids() {
 #[test]
 fn bounds_leave_objects_out_and_widen_fields() {
     let document = |count, value: u32| {
-        let members = Vec::from_iter((0..count).map(|n| format!(r#""k{n}":{value}"#)));
+        let members: Vec<_> = (0..count).map(|n| format!(r#""k{n}":{value}"#)).collect();
         format!("{{{}}}", members.join(","))
     };
     let [old, new] = [1, 2].map(|value| index(&document(MAX_NEW_PINS + 3, value)));

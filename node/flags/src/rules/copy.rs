@@ -211,23 +211,27 @@ fn pair_items<'a, 'b>(present: &[Node<'a>], copies: &[Node<'b>]) -> Vec<(Option<
     let values = |item: Node<'_>| -> HashSet<String> {
         item.members().into_iter().filter_map(|(_, value)| nested::word(value)).map(String::from).collect()
     };
-    let copied = Vec::from_iter(copies.iter().copied().map(values));
+    let copied: Vec<_> = copies.iter().copied().map(values).collect();
     let mut by_name = HashMap::<_, Vec<_>>::new();
     for (place, copy) in copies.iter().enumerate() {
         names(*copy).into_iter().for_each(|name| by_name.entry(name).or_default().push(place));
     }
-    let mut claims = Vec::from_iter(present.iter().enumerate().filter_map(|(position, item)| {
-        let own = values(*item);
-        let places = names(*item).into_iter().filter_map(|name| by_name.get(&name)).flat_map(|places| {
-            let first = places.partition_point(|place| *place < position).saturating_sub(MAX_SEARCHED);
-            places[first..].iter().copied().take(2 * MAX_SEARCHED)
-        });
-        let shared = |place: usize| own.intersection(&copied[place]).count();
-        places.map(|place| (shared(place), Reverse(place.abs_diff(position)), place, position)).max()
-    }));
+    let mut claims: Vec<_> = present
+        .iter()
+        .enumerate()
+        .filter_map(|(position, item)| {
+            let own = values(*item);
+            let places = names(*item).into_iter().filter_map(|name| by_name.get(&name)).flat_map(|places| {
+                let first = places.partition_point(|place| *place < position).saturating_sub(MAX_SEARCHED);
+                places[first..].iter().copied().take(2 * MAX_SEARCHED)
+            });
+            let shared = |place: usize| own.intersection(&copied[place]).count();
+            places.map(|place| (shared(place), Reverse(place.abs_diff(position)), place, position)).max()
+        })
+        .collect();
     // Of two claims on one copy, the later and better one counts.
     claims.sort_unstable();
-    let pairs = BTreeMap::from_iter(claims.into_iter().map(|(.., place, position)| (place, position)));
+    let pairs: BTreeMap<_, _> = claims.into_iter().map(|(.., place, position)| (place, position)).collect();
     copies.iter().enumerate().map(|(place, copy)| (pairs.get(&place).map(|it| present[*it]), *copy)).collect()
 }
 

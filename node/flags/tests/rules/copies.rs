@@ -12,8 +12,8 @@ use crate::fixture::*;
 
 pub fn copy(from: &Index, to: &Index, id: &str) -> (Index, Copied) {
     let copied = rules::copy(from, to, &[id.into()]).unwrap();
-    let changes =
-        Vec::from_iter(copied.changes.iter().map(|(id, json)| (id.clone(), Change::Put(json.clone()))));
+    let changes: Vec<_> =
+        copied.changes.iter().map(|(id, json)| (id.clone(), Change::Put(json.clone()))).collect();
     (change(to, &changes).0, copied)
 }
 

@@ -73,7 +73,7 @@ fn added_rule_leaves_the_others(old: &Index, flag: &Flag) {
     let gives = flag.variants[0].name.clone();
     changed.rules.insert(0, Rule { gives, ..rules_of(json!([{"conditions": [country("DE")]}])).remove(0) });
     let read = rules::read(&written(old, &changed), &flag.id).unwrap();
-    let sentences = |rules: &[Rule]| Vec::from_iter(rules.iter().map(|rule| rule.sentence.clone()));
+    let sentences = |rules: &[Rule]| rules.iter().map(|rule| rule.sentence.clone()).collect::<Vec<_>>();
     assert_eq!(sentences(&read.rules[1..]), sentences(&flag.rules), "{}", flag.id);
 }
 
@@ -89,7 +89,7 @@ fn list_of_5000_flags_has_all_summaries() {
             let json = source.replace("\"f\"", &format!("\"f{number}\""));
             (format!("{id}{number}").into(), Change::Put(json.into()))
         };
-        let document = edits::edit(&one, &Vec::from_iter((1..5_000).map(copy))).unwrap();
+        let document = edits::edit(&one, &(1..5_000).map(copy).collect::<Vec<_>>()).unwrap();
         let many = formats::index(format, document).unwrap();
         let start = Instant::now();
         let briefs = many.objects().iter().filter_map(|object| rules::brief(&many, &object.id));

@@ -13,7 +13,7 @@ use crate::fixture::*;
 
 fn condition(format: Format) -> impl Strategy<Value = Condition> {
     let abilities = rules::abilities(format).unwrap();
-    let attributes = Vec::from_iter(abilities.attributes.iter().copied().filter(|name| *name != "country"));
+    let attributes: Vec<_> = abilities.attributes.iter().copied().filter(|name| *name != "country").collect();
     let compared =
         (select(attributes), select(abilities.operators), vec("[a-cß\"\\\\<][a-c ,]{0,2}", 1..3), -3..20);
     let compared = compared.prop_map(|(name, (operator, _), texts, number)| {
@@ -51,7 +51,7 @@ fn rule_list(format: Format) -> impl Strategy<Value = Vec<Rule>> {
 }
 
 fn meaning(rules: &[Rule]) -> Vec<(Vec<&Test>, f64, &str)> {
-    let tests = |rule| Vec::from_iter(Vec::as_slice(rule).iter().map(|it: &Condition| &it.test));
+    let tests = |rule| Vec::as_slice(rule).iter().map(|it: &Condition| &it.test).collect::<Vec<_>>();
     rules.iter().map(|rule| (tests(&rule.conditions), rule.share, &*rule.gives)).collect()
 }
 

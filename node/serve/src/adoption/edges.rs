@@ -166,7 +166,7 @@ impl Edges {
 
     /// Forgets the edges that are beyond a bound or replaced, and returns the others.
     fn prune(&mut self) -> Vec<NodeUptake> {
-        let mut reports = Vec::from_iter(self.reports.values());
+        let mut reports: Vec<_> = self.reports.values().collect();
         reports.sort_by_cached_key(|report| report.kept_ms());
         let mut groups = BTreeSet::new();
         let mut away_count = 0;

@@ -117,14 +117,14 @@ mod tests {
         let node = Clients::default();
         assert!(node.take_over(&edge.handover(), &["shop".to_owned()], &directory()));
         assert_eq!([missing_keys(&node, SHOP), missing_keys(&node, BLOG)], [vec![id(SHOP)], vec![]]);
-        assert_eq!(Vec::from_iter(node.denials().iter().map(|it| it.key)), [id(SHOP)]);
+        assert_eq!(node.denials().iter().map(|it| it.key).collect::<Vec<_>>(), [id(SHOP)]);
         assert!(!node.take_over(b"damaged", &[], &directory()));
     }
 
     #[test]
     fn large_fleet_overflows_only_its_own_part_of_a_handover() {
         let edge = Arc::default();
-        let _many = Vec::from_iter((0..40_000).map(|_| open(&edge, BLOG, BLOG)));
+        let _many: Vec<_> = (0..40_000).map(|_| open(&edge, BLOG, BLOG)).collect();
         let _one = open(&edge, SHOP, SHOP);
         let registries = edge.handover();
         assert!(registries.len() < MAX_BYTES + 100);

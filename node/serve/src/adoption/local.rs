@@ -99,14 +99,15 @@ impl Arrived {
 
 /// Adds the oldest clients of a key, so that a newcomer never pushes out a client that would then seem to have ended.
 pub(super) fn add_clients(report: &mut ReportClientsRequest, ledger: &Ledger, since_ms: u64, boot: u64) {
-    let mut streams = Vec::from_iter(ledger.streams.iter().filter(|(place, _)| !ledger.is_replaced(**place)));
+    let mut streams: Vec<_> =
+        ledger.streams.iter().filter(|(place, _)| !ledger.is_replaced(**place)).collect();
     streams.sort_by_key(|((_, serial), _)| *serial);
     streams.truncate(MAX_LOCAL_CLIENTS);
     let now = report.now_ms;
     report.open.extend(streams.into_iter().map(|(place, (_, stream))| describe(*place, &stream.lock(), now)));
 
     // Only those that have polled take a place, because the sessions of a crash loop would fill all.
-    let mut pollers = Vec::from_iter(ledger.pollers.iter().filter(|(_, poller)| poller.heard >= since_ms));
+    let mut pollers: Vec<_> = ledger.pollers.iter().filter(|(_, poller)| poller.heard >= since_ms).collect();
     pollers.sort_by_key(|(_, poller)| poller.record.began);
     pollers.truncate(MAX_LOCAL_CLIENTS);
     // Pollers without a session id all have the address of loopback.

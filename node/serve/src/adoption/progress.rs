@@ -131,10 +131,10 @@ impl Count<'_> {
         if ledger.registry.refusals(now).next().is_none() {
             return;
         }
-        let pollers = BTreeSet::from_iter(ledger.present_pollers().filter_map(|it| it.record.address));
+        let pollers: BTreeSet<_> = ledger.present_pollers().filter_map(|it| it.record.address).collect();
         let streams = ledger.streams.values().filter_map(|(_, it)| it.lock().record.address);
-        let known =
-            BTreeSet::from_iter(streams.chain(ledger.pollers.values().filter_map(|it| it.record.address)));
+        let known: BTreeSet<_> =
+            streams.chain(ledger.pollers.values().filter_map(|it| it.record.address)).collect();
         for (address, Refusal { until, has, had, since }) in ledger.registry.refusals(now) {
             let visit = Visit { name: 0, address: Some(address), began: until };
             let absence = |cause| visit.absence(cause, has, now + REFUSED_MS);

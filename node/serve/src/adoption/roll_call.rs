@@ -142,7 +142,7 @@ impl Names {
 
 /// Gives each lost stream the first later stream of its key and address, and keeps those that get none.
 fn not_replaced(mut absent: Vec<Missing>, seen: &[Seen]) -> Vec<Missing> {
-    let places = HashSet::from_iter(absent.iter().map(Missing::place));
+    let places: HashSet<_> = absent.iter().map(Missing::place).collect();
     let mut streams = BTreeSet::new();
     for (index, Seen { key, sighting, .. }) in seen.iter().enumerate() {
         let place = (*key, sighting.address_hash);
@@ -168,7 +168,7 @@ fn not_replaced(mut absent: Vec<Missing>, seen: &[Seen]) -> Vec<Missing> {
 /// Keeps the last refusal of each key and address, unless a node has served it since, or it is missing anyway.
 fn still_refused(mut refused: Vec<Missing>, seen: &[Seen], missing: &[Missing]) -> Vec<Missing> {
     refused.sort_by_key(|it| Reverse(it.absence.ended_ago_ms));
-    let mut last = HashMap::from_iter(refused.into_iter().map(|it| (it.place(), it)));
+    let mut last: HashMap<_, _> = refused.into_iter().map(|it| (it.place(), it)).collect();
     for client in missing.iter().filter(|it| it.client_count() > 0) {
         last.remove(&client.place());
     }
@@ -186,7 +186,7 @@ fn still_refused(mut refused: Vec<Missing>, seen: &[Seen], missing: &[Missing]) 
             last.remove(&place);
         }
     }
-    let mut refused = Vec::from_iter(last.into_values());
+    let mut refused: Vec<_> = last.into_values().collect();
     refused.sort_by_cached_key(Missing::place);
     refused
 }

@@ -101,7 +101,7 @@ impl SavedKey {
     pub(super) fn new(at: &EnvironmentRef, id: u64, ledger: &Ledger, now: u64) -> Self {
         let registry = &ledger.registry;
         let silent = |visit| Ended::new(visit, now, Ending::Silent);
-        let mut visits = Vec::from_iter(registry.ended().map(|ended| SavedVisit::new(ended, now)));
+        let mut visits: Vec<_> = registry.ended().map(|ended| SavedVisit::new(ended, now)).collect();
         for (_, stream) in ledger.streams.values() {
             let stream = stream.lock();
             // An agent keeps the registry of its own streams.

@@ -177,7 +177,7 @@ async fn client_has_version_when_sent_spared_or_reported() {
     let counts = node.progress(2);
     assert_eq!((counts.clients, counts.updated), (5, 3));
     let laggards = counts.laggards.iter().map(|it| (it.has, it.unreported_ms, it.rejected.clone()));
-    assert_eq!(Vec::from_iter(laggards), [(1, None, Some("ä".repeat(64))), (1, Some(30_000), None)]);
+    assert_eq!(laggards.collect::<Vec<_>>(), [(1, None, Some("ä".repeat(64))), (1, Some(30_000), None)]);
     assert_eq!(node.progress(3).clients, 3, "a departed client does not lag behind later versions");
     pass(600).await;
     node.0.sweep(|_| Some(2));
@@ -327,7 +327,8 @@ async fn names_keep_misses_for_an_hour_and_uses_for_a_day() {
         names.received(SHOP, &Batch::read(events.to_string().as_bytes()).unwrap(), Some(session));
     }
     let ids = ["gate/a", "layer/b", "gate/c"].map(str::to_owned);
-    let misses = |environment| Vec::from_iter(names.used(environment, &ids).iter().map(|it| it.misses.len()));
+    let misses =
+        |environment| names.used(environment, &ids).iter().map(|it| it.misses.len()).collect::<Vec<_>>();
     assert_eq!((misses(SHOP), misses(BLOG)), (vec![2, 0], vec![]));
     names.restore_changed(names.take_changed());
     assert_eq!((names.take_changed().len(), names.take_changed().len()), (2, 0));
@@ -361,7 +362,7 @@ async fn edges_stay_in_scope_and_last_of_region_is_remembered() {
         edges.report(vec![edge(1, 500), edge(2, 0), foreign], "::1", &["shop".into()]),
         questions[..1]
     );
-    assert_eq!(Vec::from_iter(edges.ask(&[]).iter().map(|edge| edge.id)), [2, 1]);
+    assert_eq!(edges.ask(&[]).iter().map(|edge| edge.id).collect::<Vec<_>>(), [2, 1]);
     pass(80_000).await;
     assert_eq!(edges.ask(&[]).len(), 2, "a silent edge may still serve");
     pass(10_000).await;
@@ -380,7 +381,7 @@ async fn silent_edge_stays_until_it_is_replaced_or_crowded_out() {
         region: "canary".into(),
         ..Default::default()
     };
-    let ids = |edges: &mut edges::Edges| Vec::from_iter(edges.ask(&[]).iter().map(|edge| edge.id));
+    let ids = |edges: &mut edges::Edges| edges.ask(&[]).iter().map(|edge| edge.id).collect::<Vec<_>>();
     edges.report(vec![edge(1, "a", 5)], "::1", &[]);
     pass(90).await;
     edges.report(vec![edge(2, "a", 100_000), edge(3, "b", 5)], "::1", &[]);
@@ -395,5 +396,5 @@ async fn silent_edge_stays_until_it_is_replaced_or_crowded_out() {
     pass(1).await;
     edges.report((100..400).map(|id| edge(id, "c", 5_000)).collect(), "::1", &[]);
     pass(90).await;
-    assert_eq!(ids(&mut edges), Vec::from_iter(100..356));
+    assert_eq!(ids(&mut edges), (100..356).collect::<Vec<_>>());
 }

@@ -191,7 +191,7 @@ fn article(role: Role) -> &'static str {
 /// Describes scopes, shortened because a token may have many.
 fn of(scopes: &[Scope]) -> String {
     const SHOWN: usize = 3;
-    let shown = Vec::from_iter(scopes.iter().take(SHOWN).map(Scope::to_string)).join(", ");
+    let shown = scopes.iter().take(SHOWN).map(Scope::to_string).collect::<Vec<_>>().join(", ");
     let kind = match scopes {
         [] => return " of the whole cluster".to_owned(),
         _ if scopes.iter().any(|scope| matches!(scope, Scope::Environment(_))) => "",

@@ -141,7 +141,7 @@ impl Ledger {
             if let Some(group) = self.groups.get(&owner)
                 && self.owners.payer(&owner) == Payer::History
             {
-                for id in Vec::from_iter(group.entries.keys().copied()) {
+                for id in group.entries.keys().copied().collect::<Vec<_>>() {
                     self.remove(&owner, id);
                 }
             }
@@ -220,7 +220,7 @@ impl Ledger {
         let is_short = pushed_out.iter().any(|it| !it.is_cold() && it.payer != Payer::History);
         victims.extend(pushed_out);
         let patches = victims.iter().filter(|it| it.entry.kind == Kind::Patch && !it.is_cold()).count();
-        for (owner, id) in Vec::from_iter(victims.into_iter().map(|it| (it.owner.clone(), it.id))) {
+        for (owner, id) in victims.into_iter().map(|it| (it.owner.clone(), it.id)).collect::<Vec<_>>() {
             self.remove(&owner, id);
         }
         self.evicted_patches += patches as u64;
@@ -248,16 +248,18 @@ impl Ledger {
     fn beyond_shelves<'a>(&self, candidates: &mut Vec<Candidate<'a>>) -> Vec<Candidate<'a>> {
         let remaining_bytes = self.shelf_bytes();
         let mut filled = HashMap::<Shelf<'a>, u64>::new();
-        Vec::from_iter(candidates.extract_if(.., |it| {
-            let Some(shelf) = Shelf::of(it.owner, it.entry.kind, it.payer) else {
-                // The set of a deleted list would otherwise live as long as its environment.
-                return it.is_cold() && it.entry.kind == Kind::IdSet;
-            };
-            let bytes = filled.entry(shelf).or_default();
-            *bytes += it.entry.bytes.min(remaining_bytes / MIN_SHELF_VALUES);
-            // A comparison is small, and takes two indexes to make.
-            *bytes > remaining_bytes || it.is_cold() && it.entry.kind != Kind::Comparison
-        }))
+        candidates
+            .extract_if(.., |it| {
+                let Some(shelf) = Shelf::of(it.owner, it.entry.kind, it.payer) else {
+                    // The set of a deleted list would otherwise live as long as its environment.
+                    return it.is_cold() && it.entry.kind == Kind::IdSet;
+                };
+                let bytes = filled.entry(shelf).or_default();
+                *bytes += it.entry.bytes.min(remaining_bytes / MIN_SHELF_VALUES);
+                // A comparison is small, and takes two indexes to make.
+                *bytes > remaining_bytes || it.is_cold() && it.entry.kind != Kind::Comparison
+            })
+            .collect()
     }
 
     /// Cold values go first. Then the payer that holds the most gives way, so each keeps an equal share if it uses one.
@@ -269,11 +271,14 @@ impl Ledger {
         }
         let mut held = BTreeMap::<Payer<'a>, u64>::new();
         // The rank of a value is what its payer holds once all its older values have gone.
-        let mut ranked = Vec::from_iter(candidates.into_iter().map(|it| {
-            let held = held.entry(it.payer).or_default();
-            *held += it.entry.bytes;
-            (*held, it)
-        }));
+        let mut ranked: Vec<_> = candidates
+            .into_iter()
+            .map(|it| {
+                let held = held.entry(it.payer).or_default();
+                *held += it.entry.bytes;
+                (*held, it)
+            })
+            .collect();
         ranked.sort_by_key(|(rank, it)| (it.is_cold(), *rank));
         let mut victims = Vec::new();
         while bytes > self.budget_bytes - self.slack_bytes()

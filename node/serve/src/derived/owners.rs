@@ -112,7 +112,7 @@ impl Owners {
         let mut releases = self.environments.remove(at).unwrap_or_default();
         let before = releases.claims(at);
         // A slow request may have added a value after its release was replaced.
-        let late = Vec::from_iter(releases.replaced.iter().flat_map(Known::owners));
+        let late: Vec<_> = releases.replaced.iter().flat_map(Known::owners).collect();
         before.iter().for_each(|owner| self.unclaim(owner, at));
         if !served.is_empty() {
             releases.serve(served);
@@ -169,7 +169,7 @@ impl Releases {
 
     fn claims(&self, at: &EnvironmentRef) -> Vec<Owner> {
         let bases = self.served.iter().chain(&self.replaced).filter(|known| !known.payloads.is_empty());
-        let mut owners = Vec::from_iter(self.served.iter().flat_map(Known::owners));
+        let mut owners: Vec<_> = self.served.iter().flat_map(Known::owners).collect();
         owners.extend(bases.map(|known| Owner::Base(known.id)));
         owners.extend(self.served.first().map(|_| Owner::Environment(at.clone())));
         owners

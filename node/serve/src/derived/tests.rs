@@ -110,7 +110,7 @@ fn held_values_follow_what_is_served_within_the_budget() {
             process.serve(&at, releases);
 
             let all = served.iter().flat_map(|(at, all)| all.iter().flat_map(|it| owners(at, *it)));
-            let all = BTreeSet::from_iter(all.chain([modest.owner.clone()]));
+            let all: BTreeSet<_> = all.chain([modest.owner.clone()]).collect();
             assert_eq!(process.held().find(|key| !all.contains(&key.owner)), None, "seed {seed}");
             let counted = process.held().filter(|key| !newest.contains(&key.owner) && **key != modest);
             assert!(counted.map(|key| key.bytes).sum::<u64>() <= BUDGET_BYTES, "seed {seed}");
@@ -130,7 +130,7 @@ fn cold_values_go_first_and_only_warm_ones_are_a_shortage() {
     let mut process = Process::new();
     let cold = process.evaluate("blog", 0, BUDGET_BYTES / 4);
     process.wait(COLD_AFTER_S);
-    assert_eq!(Vec::from_iter(process.held()), [&cold]);
+    assert_eq!(process.held().collect::<Vec<_>>(), [&cold]);
     let warm = [1, 2, 3, 4, 5].map(|number| process.evaluate("shop", number, BUDGET_BYTES / 5));
     assert!(process.held().eq(&warm));
     assert_eq!(process.derived.shortage(), None);
@@ -155,7 +155,7 @@ fn history_and_chosen_variants_stay_small_and_expire() {
         }
         assert_eq!(process.derived.shortage(), None);
         process.wait(COLD_AFTER_S);
-        assert_eq!(Vec::from_iter(process.held()), [&engine, &comparison]);
+        assert_eq!(process.held().collect::<Vec<_>>(), [&engine, &comparison]);
     }
 }
 

@@ -176,7 +176,7 @@ impl<'a> Batch<'a> {
 
     /// A batch of these events, with the metadata and the user of this one.
     pub(crate) fn json_with(&self, events: &[&RawValue]) -> String {
-        let events = Vec::from_iter(events.iter().map(|event| event.get())).join(",");
+        let events = events.iter().map(|event| event.get()).collect::<Vec<_>>().join(",");
         let metadata = self.metadata.map_or("{}", RawValue::get);
         let user = self.user.map(|user| format!(r#","user":{user}"#)).unwrap_or_default();
         format!(r#"{{"events":[{events}],"statsigMetadata":{metadata}{user}}}"#)

@@ -106,7 +106,7 @@ impl Destination for Sink {
     fn open(content: Bytes, part: Option<Range<usize>>) -> io::Result<Bytes> {
         let text = gunzip(&content)?;
         let Some(part) = part else { return Ok(text.into()) };
-        Ok(String::from_iter(text.split_inclusive('\n').skip(part.start).take(part.len())).into())
+        Ok(text.split_inclusive('\n').skip(part.start).take(part.len()).collect::<String>().into())
     }
 
     fn name(&self) -> String {
@@ -148,7 +148,7 @@ fn bounded(metadata: &RawValue) -> Option<Box<RawValue>> {
         bytes += size(member);
         bytes <= MAX_METADATA_BYTES
     });
-    to_raw_value(&BTreeMap::from_iter(kept)).ok()
+    to_raw_value(&kept.collect::<BTreeMap<_, _>>()).ok()
 }
 
 #[cfg(test)]

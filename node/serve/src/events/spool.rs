@@ -343,7 +343,7 @@ mod tests {
     }
 
     fn drain(spool: &mut Spool) -> Vec<u64> {
-        let numbers = Vec::from_iter(spool.waiting.keys().copied());
+        let numbers: Vec<_> = spool.waiting.keys().copied().collect();
         numbers.into_iter().map(|number| spool.remove(number).unwrap().events).collect()
     }
 

@@ -101,7 +101,7 @@ mod tests {
         let streams = Streams::register(Admission::new(&Limits::default()), &mut Registry::default());
         let unauthenticated = UnauthenticatedStreams::new(streams);
         let open = |path, host| unauthenticated.permit(path, SocketAddr::from(([192, 0, 2, host], 1)));
-        let all_of = |host| Vec::from_iter(std::iter::from_fn(|| open(WATCH, host).ok()?));
+        let all_of = |host| std::iter::from_fn(|| open(WATCH, host).ok()?).collect::<Vec<_>>();
         let mut held: Vec<_> = (0..32).map(all_of).collect();
         assert!(held.iter().all(|of_peer| of_peer.len() == MAX_STREAMS_PER_PEER));
         assert_eq!(open(WATCH, 0).err().unwrap().code(), Code::Unimplemented);

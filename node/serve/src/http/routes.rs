@@ -159,7 +159,7 @@ impl Routes {
             return None;
         }
         let segments = path.split('/').filter(|segment| !segment.is_empty());
-        let mut text = format!("/{}", Vec::from_iter(segments).join("/"));
+        let mut text = format!("/{}", segments.collect::<Vec<_>>().join("/"));
         text.extend(target.query().into_iter().flat_map(|query| ["?", query]));
         let mut parts = target.clone().into_parts();
         parts.path_and_query = Some(text.parse().ok()?);

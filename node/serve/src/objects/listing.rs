@@ -111,21 +111,28 @@ pub fn page(
     let search = request.search.to_lowercase();
     let words =
         search.split(|c: char| c.is_whitespace() || c.is_ascii_punctuation()).filter(|word| !word.is_empty());
-    let words = Vec::from_iter(words.take(MAX_SEARCH_WORDS));
+    let words: Vec<_> = words.take(MAX_SEARCH_WORDS).collect();
     let all = index.objects().iter().zip(rows);
-    let mut matches = Vec::from_iter(all.clone().filter(|(object, row)| {
-        role.is_none_or(|role| role == row.role)
-            && words.iter().all(|word| row.searched.contains(word))
-            && takes(object)
-    }));
+    let mut matches: Vec<_> = all
+        .clone()
+        .filter(|(object, row)| {
+            role.is_none_or(|role| role == row.role)
+                && words.iter().all(|word| row.searched.contains(word))
+                && takes(object)
+        })
+        .collect();
     let skipped = request.offset as usize + matches.partition_point(|(object, _)| *object.id <= *base.after);
     if request.by_last_change {
         matches.sort_by_cached_key(|(object, _)| {
             Reverse(last_changes.get(&object.id).map(|last| last.release.version))
         });
     }
-    let listed =
-        questions::list(&base, index, &Vec::from_iter(matches.iter().map(|(object, _)| *object)), skipped)?;
+    let listed = questions::list(
+        &base,
+        index,
+        &matches.iter().map(|(object, _)| *object).collect::<Vec<_>>(),
+        skipped,
+    )?;
 
     let mut response = DescribeObjectsResponse::default();
     let shown = matches.iter().skip(skipped).take(listed.objects.len());

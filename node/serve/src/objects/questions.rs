@@ -28,7 +28,7 @@ impl Question for ListObjectsRequest {
     fn answer(&self, index: &Index, mentions: &mut Vec<Id>) -> Result<Self::Answer, QuestionError> {
         mentions.extend(Type::NAMED.map(|of_type| of_type.id("*")));
         let takes = filter(self, index)?;
-        let matches = Vec::from_iter(index.objects().iter().filter(|object| takes(object)));
+        let matches: Vec<_> = index.objects().iter().filter(|object| takes(object)).collect();
         list(self, index, &matches, matches.partition_point(|object| *object.id <= *self.after))
     }
 }

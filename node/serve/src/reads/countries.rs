@@ -53,7 +53,7 @@ impl Table {
             || format!("cannot read countries.file {}: name an unpacked .mmdb file", file.display());
         let reader = Reader::open_readfile(file).with_context(unreadable)?;
         let networks = reader.networks(WithinOptions::default()).with_context(unreadable)?;
-        let sample = Vec::from_iter(networks.take(SAMPLED_NETWORKS).flatten());
+        let sample: Vec<_> = networks.take(SAMPLED_NETWORKS).flatten().collect();
         if !sample.iter().any(|record| code(record).is_some()) {
             tracing::error!(
                 file = %file.display(),

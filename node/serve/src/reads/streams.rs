@@ -243,10 +243,10 @@ mod tests {
         let streams = streams(100, 3);
         let at = EnvironmentRef::parse("shop", "live").unwrap();
         let agent = open(&streams, 1, 1).unwrap();
-        let counted =
-            Vec::from_iter(std::iter::from_fn(|| streams.count(Claimant::Server(&at, KeyId([1; 8])))));
+        let counted: Vec<_> =
+            std::iter::from_fn(|| streams.count(Claimant::Server(&at, KeyId([1; 8])))).collect();
         let _other_agent = open(&streams, 1, 2).unwrap();
-        assert_eq!(Vec::from_iter(counted.iter().map(StreamPermit::is_displaced)), [true, false]);
+        assert_eq!(counted.iter().map(StreamPermit::is_displaced).collect::<Vec<_>>(), [true, false]);
         assert!(!agent.is_displaced());
     }
 

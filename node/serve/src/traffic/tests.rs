@@ -59,7 +59,7 @@ fn quiet_key_is_exact_beside_a_project_with_many_keys() {
     assert_eq!(traffic.windows.lock().current.keys.len(), MAX_KEYS / 2 + 2);
 
     let report = traffic.report(10);
-    let of_blog = Vec::from_iter(report.keys.iter().filter(|key| key.environment == "blog/live"));
+    let of_blog: Vec<_> = report.keys.iter().filter(|key| key.environment == "blog/live").collect();
     assert_eq!((report.keys.len(), of_blog.len()), (10, 2));
     let expected =
         RequestCounts { admitted: 30, refused: 0, refused_streams: 1, refused_light: 1, limit: "key".into() };

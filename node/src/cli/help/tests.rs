@@ -17,9 +17,9 @@ meridian() { printf '%s\0' meridian "$@" $'\n' >> "$HOME/calls"; }
 #[test]
 fn every_command_is_in_one_group() {
     let program = Cli::command();
-    let grouped = Vec::from_iter(GROUPS.iter().flat_map(|(_, names)| names.iter().copied()));
-    let visible =
-        Vec::from_iter(program.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name));
+    let grouped: Vec<_> = GROUPS.iter().flat_map(|(_, names)| names.iter().copied()).collect();
+    let visible: Vec<_> =
+        program.get_subcommands().filter(|it| !it.is_hide_set()).map(Command::get_name).collect();
     for name in &visible {
         let count = grouped.iter().filter(|grouped| *grouped == name).count();
         assert_eq!(
@@ -57,7 +57,7 @@ fn leaves(command: &Command, path: &[String]) -> Vec<Vec<String>> {
 /// Pastes the lines into a shell, and returns the arguments of each call of `meridian`.
 fn paste(lines: &str) -> Vec<Vec<String>> {
     let home = tempfile::tempdir().unwrap();
-    let words = Vec::from_iter(lines.split_whitespace());
+    let words: Vec<_> = lines.split_whitespace().collect();
     for redirection in words.windows(2).filter(|pair| ["<", ">"].contains(&pair[0])) {
         assert!(!redirection[1].starts_with('/'), "an example must not write outside its directory: {lines}");
         let file = home.path().join(redirection[1].trim_start_matches("~/"));
@@ -84,7 +84,8 @@ fn examples_of_every_command_can_be_pasted_from_a_narrow_terminal() {
         let (_, examples) = help.split_once("\nExample").unwrap_or_else(|| {
             panic!("`{path}` has no example: give it an `after_help` with `Example:` and indented lines")
         });
-        let lines = Vec::from_iter(examples.lines().skip(1).take_while(|line| !line.is_empty())).join("\n");
+        let lines =
+            examples.lines().skip(1).take_while(|line| !line.is_empty()).collect::<Vec<_>>().join("\n");
         assert!(
             !lines.contains('…'),
             "an example of `{path}` has a gap: use a variable such as \"$SDK_KEY\""
@@ -129,9 +130,10 @@ fn messages_name_only_commands_and_options_that_exist() {
         "control/page",
         "../terraform/modules",
     ];
-    let named = Vec::from_iter(
-        sources.iter().flat_map(|it| named_commands(&Path::new(env!("CARGO_MANIFEST_DIR")).join(it))),
-    );
+    let named: Vec<_> = sources
+        .iter()
+        .flat_map(|it| named_commands(&Path::new(env!("CARGO_MANIFEST_DIR")).join(it)))
+        .collect();
     assert!(named.len() > 100, "{named:?}");
     let mut wrong = Vec::new();
     for line in named.iter().filter(|line| !line.starts_with("help") && !line.starts_with("--")) {

@@ -157,7 +157,7 @@ fn id(gate: u32) -> String {
 /// as hard to compress as a real one.
 fn project(count: u32) -> String {
     let mut random = fastrand::Rng::with_seed(1);
-    let mut word = |length| String::from_iter(std::iter::repeat_with(|| random.alphanumeric()).take(length));
+    let mut word = |length| std::iter::repeat_with(|| random.alphanumeric()).take(length).collect::<String>();
     let (mut gates, mut conditions) = (Map::new(), Map::new());
     for gate in 0..count {
         let (own, shared) = (format!("c{gate}"), format!("s{}", gate % SEGMENTS));

@@ -100,14 +100,14 @@ pub(super) fn losses(folder: &CertificateDir, order: &CertificateRequest) -> Vec
     let mut warnings = Vec::new();
     for node in &order.nodes {
         let Ok(issued) = Issued::read(&folder.node(node.id).public.certificate) else { continue };
-        let dropped = Vec::from_iter(issued.names.into_iter().filter(|name| !node.names.contains(name)));
+        let dropped: Vec<_> = issued.names.into_iter().filter(|name| !node.names.contains(name)).collect();
         if !dropped.is_empty() {
             let whole = Node { id: node.id, names: [&node.names[..], &dropped[..]].concat() };
             warnings.push(format!(
                 "the certificate of node {} no longer has {}, so clients that connect by such a name fail. To keep all \
                  names, repeat the command with `--node {whole}`",
                 node.id,
-                Vec::from_iter(dropped.iter().map(ServerName::to_str)).join(", ")
+                dropped.iter().map(ServerName::to_str).collect::<Vec<_>>().join(", ")
             ));
         }
         if order.days < issued.days {

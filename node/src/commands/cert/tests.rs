@@ -109,8 +109,8 @@ fn renewal_of_directory_keeps_names_and_lifetimes() {
     let path = directory.path().display();
     for _ in 0..2 {
         let renewed = renew(&path.to_string()).unwrap();
-        let days =
-            Vec::from_iter(renewed["certificates"].as_array().unwrap().iter().map(|it| it["days"].clone()));
+        let days: Vec<_> =
+            renewed["certificates"].as_array().unwrap().iter().map(|it| it["days"].clone()).collect();
         assert_eq!(days, [30, 30, 30, 30, 3_000, 3_000, 3_000]);
         assert_eq!(renewed["certificates"][2]["names"], serde_json::json!(["two.example", "::1"]));
     }

@@ -84,13 +84,13 @@ pub(super) fn renewal_json(renewal: &Renewal) -> String {
         json!({
             "certificate_file": shown(&files.certificate),
             "key_file": shown(&files.key),
-            "names": Vec::from_iter(names.iter().map(ServerName::to_str)),
+            "names": names.iter().map(ServerName::to_str).collect::<Vec<_>>(),
             "days": days,
         })
     };
     json!({
         "cluster_id": renewal.cluster_id.as_str(),
-        "certificates": Vec::from_iter(renewal.certificates.iter().map(certificate)),
+        "certificates": renewal.certificates.iter().map(certificate).collect::<Vec<_>>(),
         "warnings": renewal.warnings,
     })
     .to_string()
@@ -111,7 +111,7 @@ pub(super) fn renewal_text(folder: &CertificateDir, renewal: &Renewal) -> String
 }
 
 fn listed(names: &[ServerName<'static>]) -> String {
-    Vec::from_iter(names.iter().map(ServerName::to_str)).join(", ")
+    names.iter().map(ServerName::to_str).collect::<Vec<_>>().join(", ")
 }
 
 fn shown(path: &Path) -> String {

@@ -47,7 +47,7 @@ pub(super) fn text(dir: &DataDir) -> String {
         Encryption::Server => ("https://", 1),
         Encryption::Mutual => ("https://", 3),
     };
-    let endpoints = Vec::from_iter(dir.sites.iter().map(|site| format!("{scheme}{}", site.grpc())));
+    let endpoints: Vec<_> = dir.sites.iter().map(|site| format!("{scheme}{}", site.grpc())).collect();
     let mut exports = String::new();
     for (name, path) in &client_files(dir)[..needed_files] {
         let variable = name.to_ascii_uppercase();

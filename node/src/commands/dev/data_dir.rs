@@ -267,7 +267,7 @@ pub(super) mod tests {
         let founder = config(&dir, &dir.sites[1]);
         assert_eq!((founder.node_id, founder.region.as_str(), founder.role), (2, "b", Role::Voter));
         assert_eq!((founder.data_dir, founder.listen.admin.port()), (dir.path.join("data/node"), 7413));
-        let peers = Vec::from_iter(founder.founders.iter().map(|(id, it)| format!("{id}={}", it.peer)));
+        let peers: Vec<_> = founder.founders.iter().map(|(id, it)| format!("{id}={}", it.peer)).collect();
         assert_eq!(peers, ["1=127.0.0.1:7401", "2=127.0.0.1:7411", "3=127.0.0.1:7421"]);
         assert!(founder.join.token.is_none());
         assert_eq!(hex::encode(founder.join.token_sha256.concat()), token::hash(&dir.join_token()));

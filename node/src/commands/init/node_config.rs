@@ -52,7 +52,7 @@ impl NodeConfig<'_> {
         if let Some(token) = &self.join_token {
             writeln!(text, "\n[join]\ntoken_sha256 = [\"{}\"]", token::hash(token))?;
             if !is_founder {
-                let seeds = Vec::from_iter(self.founders.iter().map(Site::peer));
+                let seeds: Vec<_> = self.founders.iter().map(Site::peer).collect();
                 writeln!(text, "seeds = {seeds:?}\ntoken = \"{token}\"")?;
             }
         }

@@ -62,11 +62,10 @@ fn change_keeps_all_bytes_outside_of_its_object() {
                 assert_eq!(value(&new, id), serde_json::from_slice::<Value>(json).unwrap(), "{seed}")
             }
             Change::Merge(_) => {
-                let mut expected = Value::from_iter(
-                    members(&value(&old, id))
-                        .filter(|(key, _)| *key != "share")
-                        .map(|(key, kept)| (key, kept.clone())),
-                );
+                let mut expected: Value = members(&value(&old, id))
+                    .filter(|(key, _)| *key != "share")
+                    .map(|(key, kept)| (key, kept.clone()))
+                    .collect();
                 expected["note"] = json!({"a": [1]});
                 assert_eq!(value(&new, id), expected, "{seed}");
             }

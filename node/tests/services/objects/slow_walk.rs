@@ -30,7 +30,7 @@ fn statsig(project: &Value) -> Vec<Found> {
     for (of_type, map) in maps {
         for (name, spec) in members(&project[map]) {
             let mut ends = vec![("passes", "gate", filled(&spec["targetingGateName"]))];
-            let mut rules = Vec::from_iter(items(&spec["rules"]));
+            let mut rules: Vec<_> = items(&spec["rules"]).collect();
             for replacement in items(&project["overrides"][name]) {
                 ends.push(("replaced_by", of_type, filled(&replacement["new_config_name"])));
                 rules.extend(

@@ -55,7 +55,8 @@ impl Record {
 
     pub(crate) fn all() -> Vec<Self> {
         let paths = fs::read_dir(RECORDS).unwrap().map(|entry| entry.unwrap().path());
-        let records = Vec::from_iter(paths.filter(|path| path.is_dir()).map(|directory| Self { directory }));
+        let records: Vec<_> =
+            paths.filter(|path| path.is_dir()).map(|directory| Self { directory }).collect();
         assert!(!records.is_empty(), "{RECORDS} has no record");
         records
     }
@@ -67,7 +68,7 @@ impl Record {
     }
 
     pub(crate) fn answers(&self) -> Vec<Answer> {
-        Vec::from_iter(self.text("answers.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()))
+        self.text("answers.jsonl").lines().map(|line| serde_json::from_str(line).unwrap()).collect()
     }
 
     pub(crate) fn setup(&self) -> Setup {
@@ -133,7 +134,10 @@ impl Answer {
         let (status, mut values) = match &question.ask {
             Ask::Command(line) => {
                 let ran = bench.run_as(credential, line);
-                (ran.code, Vec::from_iter(ran.stdout.lines().map(|line| serde_json::from_str(line).unwrap())))
+                (
+                    ran.code,
+                    ran.stdout.lines().map(|line| serde_json::from_str(line).unwrap()).collect::<Vec<_>>(),
+                )
             }
             Ask::Node(path) => get(&bench.cluster.nodes[0], path, credential),
             Ask::Edge(path) => get(edge, path, credential),

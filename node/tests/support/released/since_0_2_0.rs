@@ -176,7 +176,7 @@ impl<'a> Project<'a> {
     fn source(&self, names: &[&str]) -> String {
         let feature = |name| json!({"name": name, "enabled": true, "strategies": [{"name": "default"}]});
         let vendor = StandIn::default();
-        vendor.serve(json!({"version": 2, "features": Vec::from_iter(names.iter().map(feature))}));
+        vendor.serve(json!({"version": 2, "features": names.iter().map(feature).collect::<Vec<_>>()}));
         format!("--from unleash --url {} --key-file {{dir}}/source-key", vendor.listen(Duration::ZERO))
     }
 
@@ -223,7 +223,11 @@ impl<'a> Project<'a> {
                 .unwrap()
                 .iter()
                 .map(|toggle| toggle["name"].as_str().unwrap());
-            assert_eq!(BTreeSet::from_iter(on), ["banner", "search"].into(), "the pin must keep cart off");
+            assert_eq!(
+                on.collect::<BTreeSet<_>>(),
+                ["banner", "search"].into(),
+                "the pin must keep cart off"
+            );
         }
     }
 

@@ -95,7 +95,7 @@ impl<'a> Stopped<'a> {
 
     /// A document in which these flags give all users the opposite of the stop's value.
     fn document(&self, names: &[&str]) -> Value {
-        let each = |flag: Value| Value::from_iter(names.iter().map(|name| (*name, flag.clone())));
+        let each = |flag: Value| names.iter().map(|name| (*name, flag.clone())).collect::<Value>();
         match self.format {
             "json" => each(json!({"enabled": true})),
             "statsig" => {
@@ -113,7 +113,7 @@ impl<'a> Stopped<'a> {
             "unleash" => {
                 let feature =
                     |name| json!({"name": name, "enabled": true, "strategies": [{"name": "default"}]});
-                json!({"version": 2, "features": Vec::from_iter(names.iter().map(feature))})
+                json!({"version": 2, "features": names.iter().map(feature).collect::<Vec<_>>()})
             }
             other => panic!("the scenario has no document of the format {other}"),
         }

@@ -73,7 +73,7 @@ pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
 
 /// Its filling compresses badly, so a patch is much smaller than the document.
 pub(crate) fn document(project: &str, version: u64) -> Value {
-    let filling = String::from_iter((0..32).map(|n| hex::encode(Digest::of(&[n]).0)));
+    let filling: String = (0..32).map(|n| hex::encode(Digest::of(&[n]).0)).collect();
     json!({"filling": filling, "project": project, "version": version})
 }
 

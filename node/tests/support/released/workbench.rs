@@ -72,8 +72,8 @@ impl Workbench {
                 .iter()
                 .fold(word.to_owned(), |word, (name, path)| word.replace(name, path.to_str().unwrap()))
         };
-        let words = Vec::from_iter(line.split(' ').map(expand));
-        let words = Vec::from_iter(words.iter().map(String::as_str).chain(COMMON_FLAGS));
+        let words: Vec<_> = line.split(' ').map(expand).collect();
+        let words: Vec<_> = words.iter().map(String::as_str).chain(COMMON_FLAGS).collect();
         meridian_with(&[("MERIDIAN_ENDPOINTS", &self.cluster.endpoints()), ("MERIDIAN_TOKEN", token)], &words)
     }
 }

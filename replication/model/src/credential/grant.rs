@@ -127,8 +127,8 @@ impl Grant {
         let environments =
             environments.filter(|at| !scoped.iter().any(|it| it.reach().has_project(&at.project)));
         let projects = scoped.iter().flat_map(|grant| &grant.projects);
-        joined.narrowing.environments = Vec::from_iter(BTreeSet::from_iter(environments.cloned()));
-        joined.projects = Vec::from_iter(BTreeSet::from_iter(projects.cloned()));
+        joined.narrowing.environments = Vec::from_iter(environments.cloned().collect::<BTreeSet<_>>());
+        joined.projects = Vec::from_iter(projects.cloned().collect::<BTreeSet<_>>());
         Some(joined)
     }
 

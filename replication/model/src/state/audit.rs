@@ -176,10 +176,11 @@ impl State {
             }
             Mutation::SetIssuer { name, issuer: None } => plain(action::REMOVE_ISSUER, name.to_string(), ""),
             Mutation::SetIssuerRule { issuer, name, rule: Some(rule) } => {
-                let conditions = Vec::from_iter(rule.conditions.iter().map(ToString::to_string)).join(", ");
+                let conditions =
+                    rule.conditions.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
                 let Grant { role, projects, narrowing } = &rule.grant;
                 let scopes =
-                    Vec::from_iter(narrowing.scopes(projects).iter().map(ToString::to_string)).join(", ");
+                    narrowing.scopes(projects).iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
                 let scopes = if scopes.is_empty() { "everything" } else { &scopes };
                 let policy_only = if narrowing.is_policy_only { "policy-only " } else { "" };
                 let detail = format!("{policy_only}{role} of {scopes}");
@@ -190,7 +191,7 @@ impl State {
             }
             Mutation::SignIn(sign_in) => {
                 let role = sign_in.grant().map_or("", |grant| grant.role.as_str());
-                let rules = Vec::from_iter(sign_in.rules.keys().map(Name::as_str)).join(", ");
+                let rules = sign_in.rules.keys().map(Name::as_str).collect::<Vec<_>>().join(", ");
                 let detail = joined([
                     &validity(Some(sign_in.issuer.valid_for_ms)),
                     &format!("{role} by {}: {}", sign_in.issuer_name, audit::truncate(rules, RULES_BYTES)),
@@ -420,7 +421,7 @@ fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name], narr
         1 => "in 1 project".to_owned(),
         count => format!("in {count} projects"),
     };
-    let scopes = Vec::from_iter(narrowing.scopes(projects).iter().map(ToString::to_string));
+    let scopes: Vec<_> = narrowing.scopes(projects).iter().map(ToString::to_string).collect();
     let policy_only = if narrowing.is_policy_only { "policy-only" } else { "" };
     let name = audit::truncate(name.to_owned(), NAME_BYTES);
     joined([&format!("{role} {scope}"), policy_only, &format!("{name} ({prefix}…)"), &scopes.join(", ")])
@@ -429,11 +430,12 @@ fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name], narr
 fn policy_detail(policy: &Policy) -> String {
     // Another `Signal` would change this hashed text for the policies of released logs.
     let guards = Signal::ALL.map(|signal| format!("{signal}={}", policy.guards.mode(signal).as_str()));
-    let stages =
-        Vec::from_iter((1..policy.stage_count()).map(|stage| match policy.stage_bakes_s.get(&stage) {
+    let stages: Vec<_> = (1..policy.stage_count())
+        .map(|stage| match policy.stage_bakes_s.get(&stage) {
             Some(bake_s) => format!("{}:{bake_s}s", policy.stage_name(stage)),
             None => policy.stage_name(stage),
-        }));
+        })
+        .collect();
     let checks = &policy.required_checks;
     let checks = if checks.is_empty() { String::new() } else { format!("requires {}", checks.join(", ")) };
     joined([

@@ -145,7 +145,7 @@ impl Directory {
             ExpiredCredential::Key(key, _) => Some(&key.environment) == at.as_ref(),
             ExpiredCredential::Operator(token) => is_only_project(&token.projects),
         });
-        let mut rows = Vec::from_iter(expired.map(|(hash, _)| RowKey::Expired(*hash)));
+        let mut rows: Vec<_> = expired.map(|(hash, _)| RowKey::Expired(*hash)).collect();
         let Some(at) = &at else {
             let project = &owner.project;
             let tokens = operators.values().filter(|token| is_only_project(&token.projects));

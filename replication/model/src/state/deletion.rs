@@ -90,7 +90,9 @@ impl State {
     ) -> Result<Outcome, Refusal> {
         self.directory.find_deleted(owner)?;
         if owner.environment.is_none() {
-            for inner in Vec::from_iter(self.directory.deleted_in(&owner.project).map(|(it, _)| it.clone())) {
+            for inner in
+                self.directory.deleted_in(&owner.project).map(|(it, _)| it.clone()).collect::<Vec<_>>()
+            {
                 changes.audit_of(action::PURGE_ENVIRONMENT, &inner, "with its project");
                 self.drop_deleted(&inner, time_ms, changes);
             }

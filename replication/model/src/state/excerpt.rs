@@ -46,7 +46,7 @@ impl Directory {
             KeyKind::Public => with_public_keys,
             kind => kind == key.kind && is_partner(other),
         };
-        let keys = Vec::from_iter(self.keys.of(at).filter(is_served).chain([key]));
+        let keys: Vec<_> = self.keys.of(at).filter(is_served).chain([key]).collect();
         for key in &keys {
             put(key.row_key(), wire::key_row(&SdkKey { label: String::new(), ..SdkKey::clone(key) }));
         }

@@ -134,7 +134,7 @@ impl State {
 
     pub(super) fn remove_issuer(&mut self, name: &Name, changes: &mut Changes) -> Result<Outcome, Refusal> {
         self.directory.find_issuer(name)?;
-        for rule in Vec::from_iter(self.directory.rules_of(name).map(|(rule, _)| rule.clone())) {
+        for rule in self.directory.rules_of(name).map(|(rule, _)| rule.clone()).collect::<Vec<_>>() {
             self.remove_row(RowKey::IssuerRule(name.clone(), rule), changes);
         }
         self.remove_row(RowKey::Issuer(name.clone()), changes);
@@ -228,7 +228,7 @@ impl State {
         changes: &mut Changes,
     ) -> Result<(), Refusal> {
         let own = Token::of(operator).into_iter().flat_map(|it| self.directory.tokens_of(it.principal));
-        let own = Vec::from_iter(own.map(|token| token.hash));
+        let own: Vec<_> = own.map(|token| token.hash).collect();
         if own.len() < bounds::MAX_SIGN_INS_PER_PRINCIPAL {
             return within(self.directory.sign_in_count(), bounds::MAX_SIGN_INS, "tokens from sign-ins");
         }
@@ -241,12 +241,13 @@ impl State {
     pub(super) fn drop_queued_of(&mut self, revoked: &[Arc<Operator>], changes: &mut Changes) {
         let principals = revoked.iter().filter_map(|operator| Some(operator.signed_in.as_ref()?.principal));
         let gone = principals.filter(|principal| self.directory.tokens_of(*principal).next().is_none());
-        let gone = BTreeSet::from_iter(gone.map(|principal| principal.to_string()));
+        let gone: BTreeSet<_> = gone.map(|principal| principal.to_string()).collect();
         if gone.is_empty() {
             return;
         }
         let queued = self.directory.queue.iter().filter(|(_, change)| gone.contains(&change.principal));
-        for ((at, number), by) in Vec::from_iter(queued.map(|(key, change)| (key.clone(), change.by.clone())))
+        for ((at, number), by) in
+            queued.map(|(key, change)| (key.clone(), change.by.clone())).collect::<Vec<_>>()
         {
             let why = Refusal::QueueDropped(format!("the token of {by} was revoked"));
             self.leave_queue(&at, number, Outcome::Refused(why), changes);
@@ -256,6 +257,6 @@ impl State {
     fn revoke_signed_in(&mut self, is_meant: impl Fn(&SignedIn) -> bool, changes: &mut Changes) {
         let tokens = self.directory.operators.values();
         let meant = tokens.filter(|operator| operator.signed_in.as_deref().is_some_and(&is_meant));
-        self.revoke_operators(&Vec::from_iter(meant.cloned()), changes);
+        self.revoke_operators(&meant.cloned().collect::<Vec<_>>(), changes);
     }
 }

@@ -87,7 +87,7 @@ impl State {
 
     /// After a restore, the mirror's next release would replace a lost kill switch in the clients that still hold it.
     pub(super) fn pause_mirrors(&mut self, time_ms: u64, changes: &mut Changes) {
-        for at in Vec::from_iter(self.directory.mirrors().map(|(at, _)| at.clone())) {
+        for at in self.directory.mirrors().map(|(at, _)| at.clone()).collect::<Vec<_>>() {
             self.pause_mirror(&at, "a restore or a recovery may have lost pins", time_ms, changes);
         }
     }

@@ -68,7 +68,7 @@ impl State {
             }
         }
         let evicted = evicted(self.directory.pins(at).map(|(number, pin)| (number, &**pin)));
-        for number in Vec::from_iter(evicted.into_iter().map(|(number, _)| number)) {
+        for number in evicted.into_iter().map(|(number, _)| number).collect::<Vec<_>>() {
             self.end_pin(at, number, "newer pins took its room", changes);
         }
     }

@@ -14,7 +14,7 @@ impl Directory {
         if facts.publications.is_empty() {
             return Vec::new();
         }
-        let by_flag = BTreeMap::from_iter(facts.publications.iter().map(|it| (it.flag, it)));
+        let by_flag: BTreeMap<_, _> = facts.publications.iter().map(|it| (it.flag, it)).collect();
         let head = self.head(at);
         let before: Option<Version> = self.release_before(at, head).map(|release| release.version);
         let changed = self.pins(at).filter(|(_, pin)| pin.stop.is_some()).filter_map(|(number, old)| {

@@ -23,7 +23,7 @@ impl Directory {
 
     /// The environments that have queued changes.
     pub fn queues(&self) -> Vec<EnvironmentRef> {
-        let mut environments = Vec::from_iter(self.queue.keys().map(|(at, _)| at.clone()));
+        let mut environments: Vec<_> = self.queue.keys().map(|(at, _)| at.clone()).collect();
         environments.dedup();
         environments
     }
@@ -66,7 +66,7 @@ impl State {
             .directory
             .queue(at)
             .filter(|(_, change)| words.is_empty() || words.iter().any(|word| has(change, word)));
-        for number in Vec::from_iter(named.map(|(number, _)| number)) {
+        for number in named.map(|(number, _)| number).collect::<Vec<_>>() {
             let why = format!("{} removed it", by.actor);
             self.leave_queue(at, number, Outcome::Refused(Refusal::QueueDropped(why)), changes);
         }
@@ -101,7 +101,7 @@ impl State {
 
     pub(super) fn pause_queue(&mut self, at: &EnvironmentRef, is_paused: bool, changes: &mut Changes) {
         let others = self.directory.queue(at).filter(|(_, change)| change.is_paused != is_paused);
-        let others = Vec::from_iter(others.map(|(number, change)| (number, QueuedChange::clone(change))));
+        let others: Vec<_> = others.map(|(number, change)| (number, QueuedChange::clone(change))).collect();
         if is_paused && !others.is_empty() {
             changes.audit(
                 action::PAUSE_QUEUE,
@@ -123,5 +123,5 @@ impl State {
 
 /// The objects of a change, for the audit.
 pub(super) fn ids(change: &QueuedChange) -> String {
-    Vec::from_iter(change.objects.iter().map(|object| &*object.id)).join(", ")
+    change.objects.iter().map(|object| &*object.id).collect::<Vec<_>>().join(", ")
 }

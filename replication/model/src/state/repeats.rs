@@ -48,7 +48,8 @@ impl State {
             clock_ms.abs_diff(repeats.last_time_ms) >= REPEATS_END_AFTER_MS
                 || clock_ms.abs_diff(repeats.first.time_ms) >= MAX_REPEATS_MS
         });
-        for (key, Repeats { first, count, .. }) in Vec::from_iter(due.map(|(key, it)| (*key, it.clone()))) {
+        for (key, Repeats { first, count, .. }) in due.map(|(key, it)| (*key, it.clone())).collect::<Vec<_>>()
+        {
             self.put_repeats(key, None, changes);
             if count > 0 {
                 let record = Record {

@@ -88,7 +88,7 @@ proptest! {
                 continue;
             };
             let owned = |state: &State| {
-                Vec::from_iter(row_keys(state).filter(|key| owner_of(state.directory(), key).as_ref() == Some(&owner)))
+                row_keys(state).filter(|key| owner_of(state.directory(), key).as_ref() == Some(&owner)).collect::<Vec<_>>()
             };
             let before = owned(&state);
             if state.apply(command).outcome == Outcome::Done {
@@ -96,7 +96,7 @@ proptest! {
                     RowKey::Deleted(of, key) if of == owner => Some(*key),
                     _ => None,
                 });
-                prop_assert_eq!(Vec::from_iter(moved), before);
+                prop_assert_eq!(moved.collect::<Vec<_>>(), before);
                 prop_assert!(owned(&state).is_empty());
             }
         }
@@ -136,7 +136,7 @@ fn undelete_brings_back_only_keys_that_are_still_its_own() {
     cluster.done(new_operator(4, Vec::new(), None));
     cluster.done(Mutation::RevokeOperator { id: id(4) });
     cluster.done(Mutation::Undelete { owner: live() });
-    let valid = |cluster: &Cluster| Vec::from_iter(cluster.state.directory().keys().map(|key| key.hash));
+    let valid = |cluster: &Cluster| cluster.state.directory().keys().map(|key| key.hash).collect::<Vec<_>>();
     assert_eq!(valid(&cluster), [hash(1), hash(5)]);
     assert!(cluster.state.directory().has_expired(&hash(2)));
     cluster.tick(9_000);
@@ -231,7 +231,7 @@ fn deleted_environments_count_and_purged_names_merge_at_their_bounds() {
         .map(|n| (RowKey::Purged(at(n)).encode(), if n == 0 { vec![8, 9] } else { vec![8, 1, 24, 1] }));
     let others = (1..MAX_ENVIRONMENTS).map(|n| (RowKey::Environment(at(n)).encode(), Vec::new()));
     cluster.state =
-        State::from_rows(Vec::from_iter(cluster.state.rows().chain(purged).chain(others))).unwrap();
+        State::from_rows(cluster.state.rows().chain(purged).chain(others).collect::<Vec<_>>()).unwrap();
     let create = || Mutation::CreateEnvironment { environment: at(0) };
     refused(&mut cluster, create(), "the limit of 20000 environments");
     cluster.now_ms = 2;

@@ -232,7 +232,7 @@ fn list_has_one_pin_beside_a_source_and_makes_no_write_stale() {
     assert!(cluster.pins().is_empty());
     cluster.write(amend(Amendment::Facts), facts(Origin::Apply));
     [7, 8].into_iter().for_each(|id| cluster.add_pins(vec![list_pin(id)]));
-    assert_eq!(Vec::from_iter(cluster.pins().iter().map(|pin| pin.summary())), ["2 ids added"]);
+    assert_eq!(cluster.pins().iter().map(|pin| pin.summary()).collect::<Vec<_>>(), ["2 ids added"]);
     assert_ne!(cluster.apply(document(2, Pace::Policy)).outcome, STALE);
 }
 

@@ -66,7 +66,7 @@ fn has_release(directory: &Directory, applies: fn(&Provenance) -> bool) -> bool 
 /// Applies a log. Checks that each command encodes to the same bytes, and that each feature of the version occurs.
 fn replay(version: u32, mut log: &[u8]) -> Tally {
     let mut state = State::default();
-    let mut missing = Vec::from_iter(FEATURES.iter().filter(|(since, ..)| *since <= version));
+    let mut missing: Vec<_> = FEATURES.iter().filter(|(since, ..)| *since <= version).collect();
     while let Some((length, rest)) = log.split_first_chunk() {
         let (body, rest) = rest.split_at(u64::from_be_bytes(*length) as usize);
         let command = wire::decode_command(body.to_vec().into()).unwrap();
@@ -79,7 +79,7 @@ fn replay(version: u32, mut log: &[u8]) -> Tally {
         missing.retain(|(.., is_in)| !is_in(state.directory()));
         log = rest;
     }
-    let missing = Vec::from_iter(missing.iter().map(|(_, name, _)| name));
+    let missing: Vec<_> = missing.iter().map(|(_, name, _)| name).collect();
     assert!(missing.is_empty(), "the log of version {version} never leads to {missing:?}");
     state.tally()
 }

@@ -246,7 +246,7 @@ fn invalid_policy_is_refused_with_its_fault() {
         (careful(|it| it.required_checks = names(&many[..9])), "more than 8 checks"),
         (careful(|it| it.required_checks = names(&["a", "a"])), "check a twice"),
         (set_policy("p", &[&many], 1), "64 regions"),
-        (set_policy("p", &Vec::from_iter(many[..17].chunks(1)), 1), "16 stages"),
+        (set_policy("p", &many[..17].chunks(1).collect::<Vec<_>>(), 1), "16 stages"),
     ] {
         let refusal = refusal(Cluster::default().apply(mutation).outcome);
         assert!(refusal.contains(says), "{refusal}");

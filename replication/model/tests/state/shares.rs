@@ -36,7 +36,7 @@ fn list(environment: EnvironmentRef, name: &str) -> IdListRef {
 }
 
 fn add_ids(list: IdListRef, ids: std::ops::Range<u64>) -> Mutation {
-    let packed = Vec::from_iter(ids.flat_map(|id| id.to_be_bytes().into_iter().skip(2)));
+    let packed: Vec<_> = ids.flat_map(|id| id.to_be_bytes().into_iter().skip(2)).collect();
     let added = IdHashes::parse(packed.into()).unwrap();
     Mutation::ChangeIdList { list, change: IdListChange { added, ..Default::default() } }
 }
@@ -247,8 +247,8 @@ fn flood_of_audit_records_drops_its_own_and_the_chain_holds() {
     assert!((MAX_AUDIT_RECORDS..MAX_AUDIT_RECORDS + AUDIT_TRIM_INTERVAL as usize).contains(&records.len()));
 
     let head = cluster.state.directory().audit_head();
-    let mut rows =
-        Vec::from_iter(cluster.state.directory().audit(0).map(|(n, link)| (n, wire::audit_row(link))));
+    let mut rows: Vec<_> =
+        cluster.state.directory().audit(0).map(|(n, link)| (n, wire::audit_row(link))).collect();
     assert_eq!(audit::check(&rows, Some(head)).map(|span| span.head), Ok(head));
     rows.remove(20);
     assert_eq!(audit::check(&rows, Some(head)).unwrap_err().fault, audit::Fault::Unsealed);
@@ -261,7 +261,7 @@ fn repeated_refusal_is_recorded_once_and_its_count_later() {
     let before = cluster.records().len();
     let added = |cluster: &Cluster| {
         let line = |it: &Record| format!("{} {} {} by {}", it.action, it.project, it.subject, it.actor);
-        Vec::from_iter(cluster.records()[before..].iter().map(line))
+        cluster.records()[before..].iter().map(line).collect::<Vec<_>>()
     };
     for number in 0..500 {
         cluster.apply(publish(&number.to_string(), Some(7)));

@@ -185,7 +185,8 @@ async fn call_timeout_follows_the_farthest_peer() {
 async fn round_trip_is_the_minimum_of_recent_samples() {
     let detector = FailureDetector::new(Timing::default());
     let note = |node_id, ms| detector.note_round_trip(node_id, Duration::from_millis(ms));
-    let shortest = || Vec::from_iter(detector.round_trips().iter().map(|it| (it.node, it.micros / 1_000)));
+    let shortest =
+        || detector.round_trips().iter().map(|it| (it.node, it.micros / 1_000)).collect::<Vec<_>>();
     note(2, 90);
     note(2, 20);
     note(3, 7);

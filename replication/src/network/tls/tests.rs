@@ -287,7 +287,7 @@ async fn dropped_authority_ends_open_connections_at_either_end() {
     for dropping in [0, 1] {
         let name = |index: usize| peer_name("test", index as u64 + 1);
         let ends = [0, 1].map(|index: usize| tls(both[index], &name(index), VALID, &both));
-        let own = Vec::from_iter(ends[dropping].configs().authorities.iter().map(|it| it.is_own));
+        let own: Vec<_> = ends[dropping].configs().authorities.iter().map(|it| it.is_own).collect();
         assert_eq!(own, [dropping == 0, dropping == 1]);
         let member = Member::start(Some(ends[0].clone()), None);
         let mut open = node_2(Some(ends[1].clone())).by_address(1, &member.address.to_string());

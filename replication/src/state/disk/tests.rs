@@ -40,7 +40,7 @@ fn open(dir: &Path) -> Disk {
 
 async fn append(log: &mut LogStore, term: u64, indexes: RangeInclusive<u64>) {
     let entries = indexes.map(|index| Entry { log_id: id(term, index), payload: EntryPayload::Blank });
-    log.append(Vec::from_iter(entries), IOFlushed::noop()).await.unwrap();
+    log.append(entries.collect::<Vec<_>>(), IOFlushed::noop()).await.unwrap();
 }
 
 /// A log with a tail, and a snapshot of which the log knows nothing. In the snapshot node 1 is the only voter.

@@ -216,7 +216,7 @@ fn chain_is_cut_at_fixed_versions() {
     }
     let plan = plan(member.applied.state.directory());
     let whole = (1..=10).rev().zip(plan).filter(|(_, planned)| planned.base.is_none());
-    assert_eq!(Vec::from_iter(whole.map(|(version, _)| version)), [10, 8, 4]);
+    assert_eq!(whole.map(|(version, _)| version).collect::<Vec<_>>(), [10, 8, 4]);
 }
 
 #[test]

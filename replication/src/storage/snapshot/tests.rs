@@ -93,7 +93,7 @@ fn snapshot_format_matches_version_1() {
 fn snapshot_format_matches_version_2() {
     let temp = tempfile::tempdir().unwrap();
     let file = write(&open(&temp), &with_patches());
-    let golden = String::from_iter(include_str!("version_2.hex").split_whitespace());
+    let golden: String = include_str!("version_2.hex").split_whitespace().collect();
     assert_eq!(hex::encode(fs::read(file.path()).unwrap()), golden);
 }
 

@@ -49,7 +49,7 @@ fn trusted(report: &NodeReport) -> &[TrustedAuthority] {
 }
 
 fn members(reports: &[NodeReport], passes: impl Fn(&[TrustedAuthority]) -> bool) -> Option<String> {
-    let ids = Vec::from_iter(reports.iter().filter(|report| passes(trusted(report))).map(|it| it.node_id));
+    let ids: Vec<_> = reports.iter().filter(|report| passes(trusted(report))).map(|it| it.node_id).collect();
     (!ids.is_empty()).then(|| format!("node {}", list(&ids)))
 }
 
@@ -71,7 +71,7 @@ mod tests {
             report.status.as_mut().unwrap().authorities = letters.chars().map(authority).collect();
             report
         });
-        let found = diagnoses(&Vec::from_iter(reports)).into_iter();
+        let found = diagnoses(&reports.collect::<Vec<_>>()).into_iter();
         found.map(|it| it.seen.replace("peer_tls.ca_file has 2 authorities: ", "")).collect()
     }
 

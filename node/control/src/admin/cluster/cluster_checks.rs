@@ -91,8 +91,8 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
         voters.partition(|report| report.status.as_ref().is_ok_and(|status| status.read_only.is_empty()));
     let stale =
         answering.iter().filter(|it| it.status.as_ref().is_ok_and(|status| seen.is_left_behind(status)));
-    let stale = Vec::from_iter(stale.map(|it| it.node_id));
-    let (answering, silent) = (answering.len(), Vec::from_iter(silent.iter().map(|it| it.node_id)));
+    let stale: Vec<_> = stale.map(|it| it.node_id).collect();
+    let (answering, silent) = (answering.len(), silent.iter().map(|it| it.node_id).collect::<Vec<_>>());
     let voters = answering + silent.len();
     let current = answering - stale.len();
     let majority = voters / 2 + 1;
@@ -132,7 +132,7 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             (!silent.is_empty()).then(|| format!("node {} {verb} not answer", list(&silent))),
             (!stale.is_empty()).then(|| format!("node {} {is} stale", list(&stale))),
         ];
-        let facts = Vec::from_iter(facts.into_iter().flatten()).join(", and ");
+        let facts = facts.into_iter().flatten().collect::<Vec<_>>().join(", and ");
         let advice = if silent.is_empty() {
             "stop no other voter until it has caught up"
         } else if silent.iter().any(|id| may_be_recovered(seen.reports, *id)) {

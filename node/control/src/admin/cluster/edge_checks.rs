@@ -10,7 +10,7 @@ use meridian_serve::observability::diagnosis::Subject;
 pub(super) fn diagnoses(reports: &[NodeReport], state_version: u32) -> Vec<Diagnosis> {
     let edges = reports.iter().filter_map(|report| report.status.as_ref().ok()?.oldest_edge.as_ref());
     let older = edges.filter(|edge| edge.state_version < state_version);
-    let versions = BTreeMap::from_iter(older.map(|edge| (&edge.address, edge.state_version)));
+    let versions: BTreeMap<_, _> = older.map(|edge| (&edge.address, edge.state_version)).collect();
     let diagnoses = versions.into_iter().map(|(address, known)| {
         Subject::Versions.warning(
             format!(

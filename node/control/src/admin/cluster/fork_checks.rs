@@ -13,7 +13,7 @@ pub(super) const KEEP_IT: &str = "keep that node and its disk, because it may ha
 
 pub(super) fn rivals(reports: &[NodeReport]) -> Vec<Diagnosis> {
     let found = statuses(reports).flat_map(|status| &status.rivals);
-    let by_id = BTreeMap::from_iter(found.map(|rival| (rival.node_id, rival)));
+    let by_id: BTreeMap<_, _> = found.map(|rival| (rival.node_id, rival)).collect();
     let describe = |Rival { node_id, peer_address, objection, .. }: &Rival| {
         let seen = format!(
             "two histories: another one answers in the place of node {node_id}, at {peer_address}. It retires no node, because \
@@ -29,7 +29,7 @@ pub(super) fn rivals(reports: &[NodeReport]) -> Vec<Diagnosis> {
 }
 
 pub(super) fn lost_entries(reports: &[NodeReport]) -> Vec<Diagnosis> {
-    let voters = BTreeSet::from_iter(statuses(reports).flat_map(|status| &status.reverted_voters));
+    let voters: BTreeSet<_> = statuses(reports).flat_map(|status| &status.reverted_voters).collect();
     let describe = |id: &u64| {
         let seen = format!("node {id} has lost acknowledged entries in the last 24 hours");
         let advice = "never start a node from an image of its disk. If it was none, replace the disk, which loses synced writes";

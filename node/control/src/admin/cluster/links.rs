@@ -32,13 +32,16 @@ pub(super) fn broken(seen: &ClusterFacts<'_>) -> Vec<Link> {
 /// Pairs of current followers that have lost each other. Neither can lead the other, so they depend on this leader.
 /// One lost direction does not count, because a follower reconnects late to a peer that has just started.
 fn between_followers(seen: &ClusterFacts<'_>) -> Vec<Link> {
-    let followers = Vec::from_iter(seen.answers().filter(|(report, status)| {
-        // A follower that reports no peer at all has not called them yet.
-        report.voter
-            && Some(report.node_id) != seen.leader_id()
-            && is_current(status, seen.freshness)
-            && !status.reached.is_empty()
-    }));
+    let followers: Vec<_> = seen
+        .answers()
+        .filter(|(report, status)| {
+            // A follower that reports no peer at all has not called them yet.
+            report.voter
+                && Some(report.node_id) != seen.leader_id()
+                && is_current(status, seen.freshness)
+                && !status.reached.is_empty()
+        })
+        .collect();
     let mut links = Vec::new();
     for (place, (near, near_status)) in followers.iter().enumerate() {
         for (far, far_status) in &followers[place + 1..] {
@@ -94,7 +97,7 @@ fn lost_by(seen: &ClusterFacts<'_>, far: &NodeReport) -> Vec<u64> {
     if !far.voter || !seen.answers().any(|(_, witness)| witness.reached.contains(&far.node_id)) {
         return Vec::new();
     }
-    let near_ends = BTreeSet::from_iter(seen.leader_id().into_iter().chain([seen.answered_by]));
+    let near_ends: BTreeSet<_> = seen.leader_id().into_iter().chain([seen.answered_by]).collect();
     let lost = seen.answers().filter(|(near, status)| {
         near.voter && near_ends.contains(&near.node_id) && !reaches(seen, status, far)
     });

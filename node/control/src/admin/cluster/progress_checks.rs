@@ -41,7 +41,7 @@ pub(super) fn risks(reports: &[NodeReport]) -> Vec<Diagnosis> {
         let id = status.node_id;
         let is_failing =
             |peer: &u64| status.failing_probes_ms.get(peer).is_some_and(|ms| *ms >= MIN_FAILING_MS);
-        let peers = Vec::from_iter(status.reached.iter().copied().filter(is_failing));
+        let peers: Vec<_> = status.reached.iter().copied().filter(is_failing).collect();
         if !peers.is_empty() {
             let seen = format!("only small calls of node {id} reach node {}", list(&peers));
             findings.push(Subject::Leader.warning(seen, CHECK_LINKS));

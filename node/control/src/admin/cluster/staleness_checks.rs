@@ -11,7 +11,7 @@ use super::links::{self, Link};
 
 pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let left_behind = seen.answers().filter(|(_, status)| seen.is_left_behind(status));
-    let mut findings = Vec::from_iter(left_behind.map(|(_, status)| stale(status)));
+    let mut findings: Vec<_> = left_behind.map(|(_, status)| stale(status)).collect();
     findings.extend(links::broken(seen).into_iter().map(|link| broken_link(seen, link)));
     problems_or(findings, || {
         let current = seen.answers().filter(|(_, status)| is_current(status, seen.freshness)).count();

@@ -45,7 +45,7 @@ pub(super) fn votes(reports: &[NodeReport]) -> Vec<Diagnosis> {
 
 /// Warns of one voter among enough members for three. A restore and a recovery leave that behind.
 pub(super) fn redundancy(reports: &[NodeReport]) -> Option<Diagnosis> {
-    let [voter] = Vec::from_iter(reports.iter().filter(|report| report.voter))[..] else { return None };
+    let [voter] = reports.iter().filter(|report| report.voter).collect::<Vec<_>>()[..] else { return None };
     if reports.len() < 3 {
         return None;
     }
@@ -60,7 +60,7 @@ pub(super) fn redundancy(reports: &[NodeReport]) -> Option<Diagnosis> {
 /// Names two learners that the rules for votes accept: all three voters are in different regions, unless the cluster
 /// has only one.
 fn three_voters_advice(reports: &[NodeReport], voter: &NodeReport) -> String {
-    let region_count = BTreeSet::from_iter(reports.iter().map(|report| &report.member.region)).len();
+    let region_count = reports.iter().map(|report| &report.member.region).collect::<BTreeSet<_>>().len();
     let mut regions = BTreeSet::from([&voter.member.region]);
     let mut fitting =
         ready_learners(reports).filter(|it| region_count == 1 || regions.insert(&it.member.region));

@@ -87,7 +87,7 @@ async fn describe_rows(
     rows.retain(|(at, _)| !request.running || directory.running_rollout(at).is_some());
 
     let running = rows.iter().filter_map(|(at, _)| Some((at.clone(), directory.running_rollout(at)?.newest)));
-    let mut asked = Vec::from_iter(running);
+    let mut asked: Vec<_> = running.collect();
     asked.extend(awaited.iter().map(|(at, _)| (at.clone(), successor(directory, at, request.version))));
     asked.dedup();
     let survey =

@@ -83,7 +83,7 @@ async fn store_policy(
         let unknown = format!("no member and no connected edge has the region {region}");
         // A region of the old policy is not misspelt, although its edges may be away.
         if !force && !is_retry && !old.stages.iter().flatten().any(|old| old == region) {
-            let known = Vec::from_iter(regions.keys().map(String::as_str)).join(", ");
+            let known = regions.keys().map(String::as_str).collect::<Vec<_>>().join(", ");
             let text = format!("{unknown}: name one of {known:.1000}, or add --force");
             return Err(status::because(Code::FailedPrecondition, reason::UNKNOWN_REGION, text));
         }
@@ -164,7 +164,7 @@ fn lack_of_canary_keys(caller: &Caller, directory: &Directory, name: &Name) -> O
     let canaries = directory
         .keys()
         .filter(|key| key.kind == KeyKind::Canary && caller.sees_environment(&key.environment));
-    let covered = BTreeSet::from_iter(canaries.map(|key| &key.environment));
+    let covered: BTreeSet<_> = canaries.map(|key| &key.environment).collect();
     let uses = |at| directory.chosen_policy(at).map_or(DEFAULT_POLICY, Name::as_str) == name.as_str();
     let environments = directory.environments().map(|(at, _)| at);
     let mut lacking =

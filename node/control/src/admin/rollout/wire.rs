@@ -141,7 +141,7 @@ pub(super) fn rollout(directory: &Directory, at: &EnvironmentRef, rollout: &Roll
         reason: rollout.reason.clone(),
         operator: rollout.operator.clone(),
         hold: String::new(),
-        dry_run: Vec::from_iter(rollout.verdicts.iter().map(verdict)).join("; "),
+        dry_run: rollout.verdicts.iter().map(verdict).collect::<Vec<_>>().join("; "),
         digests: texts(&rollout.digests),
     }
 }

@@ -73,13 +73,15 @@ async fn add_faults(caller: &Caller, response: &mut DescribeClusterResponse) {
     let directory = &view.directory;
     let mut unchecked_count = 0;
     for (at, environment) in
-        Vec::from_iter(directory.environments().filter(|(at, _)| caller.sees_environment(at)))
+        directory.environments().filter(|(at, _)| caller.sees_environment(at)).collect::<Vec<_>>()
     {
         // During a rollout, the regions that it has not reached serve the earlier release.
         let versions = [environment.head].into_iter().chain(environment.staged.map(|staged| staged.from));
         let releases = versions.filter_map(|version| directory.release(at, version));
         let mut found = Ok(None);
-        for release in Vec::from_iter(releases.filter(|release| has_readers(directory, at, release.format))) {
+        for release in
+            releases.filter(|release| has_readers(directory, at, release.format)).collect::<Vec<_>>()
+        {
             let patience = deadline.saturating_duration_since(Instant::now());
             let load = async { stored_document(caller, release).await.ok() };
             if matches!(found, Ok(None)) {

@@ -33,7 +33,7 @@ pub(crate) fn compare(
     };
     let mut response = CompareObjectsResponse::default();
     if named.is_empty() {
-        let paired = BTreeSet::from_iter(pairs.iter().filter_map(|[_, other]| other.clone()));
+        let paired: BTreeSet<_> = pairs.iter().filter_map(|[_, other]| other.clone()).collect();
         let unpaired = to.objects().iter().filter(|object| !paired.contains(&object.id));
         pairs.extend(unpaired.map(|object| [None, Some(object.id.clone())]));
     } else {
@@ -78,9 +78,8 @@ fn difference(from: &Index, to: &Index, [source, destination]: [Option<Id>; 2]) 
     });
     let Some(id) = &source else { return difference };
     let used = from.indirectly_from(&[id], |_| true).into_iter().map(|reference| &reference.to);
-    let missing = BTreeSet::from_iter(
-        used.filter(|id| from.get(id).is_some() && rules::counterpart(from, to, id).is_none()),
-    );
+    let missing: BTreeSet<_> =
+        used.filter(|id| from.get(id).is_some() && rules::counterpart(from, to, id).is_none()).collect();
     difference.needs = missing.into_iter().take(MAX_NEEDS).map(ToString::to_string).collect();
     difference
 }

@@ -91,7 +91,7 @@ pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<
     };
     let end = if request.before_version == 0 { Version::MAX } else { request.before_version };
     let mut budget = Budget { comparisons: 0, bytes: 0, admitted: None };
-    for release in Vec::from_iter(directory.releases(&at, 0..end).rev()) {
+    for release in directory.releases(&at, 0..end).rev().collect::<Vec<_>>() {
         let changes = Changes::of(caller, directory, &at, release);
         let listed = match &subject {
             _ if response.entries.len() == page_size(request.limit) => Listed::NextPage,

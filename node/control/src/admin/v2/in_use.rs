@@ -23,7 +23,7 @@ pub(super) async fn must_be_unused(
     directory: &Directory,
     at: &EnvironmentRef,
 ) -> Result<(), Status> {
-    let keys = Vec::from_iter(directory.keys_of(at).map(|key| key.hash.id()));
+    let keys: Vec<_> = directory.keys_of(at).map(|key| key.hash.id()).collect();
     let head = directory.head(at);
     let edges = async {
         // Edges count only the clients of keys.

@@ -86,8 +86,8 @@ pub(super) async fn compare_objects(
         }
     };
     let from = index(caller, &source).await?;
-    let pins =
-        Vec::from_iter(caller.view()?.directory.pins(&to_at).map(|(number, pin)| (number, pin.clone())));
+    let pins: Vec<_> =
+        caller.view()?.directory.pins(&to_at).map(|(number, pin)| (number, pin.clone())).collect();
     let version = destination.map_or(0, |release| release.version);
     let compare = move || {
         let published = lifted(&to, version, if request.ids.is_empty() { &[] } else { &pins })?;

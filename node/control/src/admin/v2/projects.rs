@@ -17,7 +17,7 @@ pub(super) async fn get_projects(
 ) -> Result<GetProjectsResponse, Status> {
     let _ = caller.handle().barrier(CATCH_UP_TIMEOUT.min(caller.time_left())).await;
     let directory = &caller.view()?.directory;
-    let mut names = Vec::from_iter(request.projects.iter().filter_map(|name| name.parse::<Name>().ok()));
+    let mut names: Vec<_> = request.projects.iter().filter_map(|name| name.parse::<Name>().ok()).collect();
     names.retain(|name| caller.sees_within(name) && directory.project(name).is_some());
     names.sort_unstable();
     names.dedup();

@@ -152,8 +152,8 @@ mod tests {
             (&["é-"], None),
             (&[], None),
         ] {
-            let alerts =
-                Vec::from_iter(starts.iter().map(|it| json!({ "status": "firing", "startsAt": it })));
+            let alerts: Vec<_> =
+                starts.iter().map(|it| json!({ "status": "firing", "startsAt": it })).collect();
             assert_eq!(began_ms(&json!({ "alerts": alerts })), expected, "{starts:?}");
             assert_eq!(began_ms(&json!({ "alerts": alerts, "truncatedAlerts": 1 })), None);
         }

@@ -93,7 +93,7 @@ impl World {
     /// An operator ends a faulty client. An agent or `follow` starts again in the same place.
     pub(super) fn kill_faulty_client(&mut self) {
         let faulty = (0..self.clients.len()).filter(|number| self.clients[*number].fault.is_some());
-        let Some(number) = self.random.choice(Vec::from_iter(faulty)) else { return };
+        let Some(number) = self.random.choice(faulty.collect::<Vec<_>>()) else { return };
         let Client { kind, agent, fault, .. } = self.clients[number];
         match kind {
             Kind::Agent(own) => {
@@ -109,7 +109,7 @@ impl World {
         // An agent is on the same host, so it sees each connection close.
         let closes =
             |it: &mut Connection| it.client == number && (it.dead_since_s.is_none() || agent.is_some());
-        let closed = Vec::from_iter(self.connections.extract_if(.., closes));
+        let closed: Vec<_> = self.connections.extract_if(.., closes).collect();
         if self.bug == Some(Bug::EndedStillRejects) && fault == Some(Fault::Rejects) {
             self.kept.extend(closed);
         }
@@ -211,7 +211,7 @@ impl World {
         let is_fit =
             |it: &Client| it.key != SHARED_KEY && it.holds > 0 && it.fault.is_none() && !it.has_ended;
         let fit = (0..self.clients.len()).filter(|number| is_fit(&self.clients[*number]));
-        let number = self.random.choice(Vec::from_iter(fit))?;
+        let number = self.random.choice(fit.collect::<Vec<_>>())?;
         for connection in self.connections.extract_if(.., |it| it.client == number) {
             match connection.tracked {
                 // A dead stream without a name would pass for a second client if the node sent it away.

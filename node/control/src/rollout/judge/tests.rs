@@ -272,7 +272,7 @@ fn laggards_of_reverted_rollout_are_those_of_its_stages() {
     case.counts(1).laggards = vec![LaggingClient { address: "10.0.0.7".into(), ..Default::default() }];
     let progress =
         case.survey.progress(&meridian_serve::adoption::parse(SHOP).unwrap(), 42, Some(&case.rollout));
-    assert_eq!(Vec::from_iter(progress.laggards.iter().map(|it| &it.name)), ["10.0.0.7"]);
+    assert_eq!(progress.laggards.iter().map(|it| &it.name).collect::<Vec<_>>(), ["10.0.0.7"]);
 }
 
 #[test]
@@ -293,7 +293,7 @@ fn silent_node_is_a_laggard_and_holds_only_the_wait_for_all_clients_for_a_time()
         node.is_drained = is_drained;
         node.silent_ms = Some(silent_ms);
         let progress = case.survey.progress(&meridian_serve::adoption::parse(SHOP).unwrap(), 42, None);
-        let named = Vec::from_iter(progress.laggards.iter().map(|it| format!("{} {}", it.name, it.why)));
+        let named: Vec<_> = progress.laggards.iter().map(|it| format!("{} {}", it.name, it.why)).collect();
         assert_eq!(named, Vec::from_iter(expected));
         assert!(progress.in_all_regions, "the other node of its region has the version");
         assert_eq!(case.survey.has_silent_node(&meridian_serve::adoption::parse(SHOP).unwrap()), holds);

@@ -180,7 +180,7 @@ fn hosts(fleet: &Fleet, rng: &mut Rng) -> Vec<Range<f64>> {
         at += 300.0 + exponential(rng, 300.0);
         changes.push((at, within(rng, 0.8..1.2)));
     }
-    let mut running = Vec::from_iter(0..fleet.size);
+    let mut running: Vec<_> = (0..fleet.size).collect();
     for (at, factor) in changes {
         let size = (fleet.size as f64 * factor).round().max(1.0) as usize;
         for removed in running.split_off(size.min(running.len())) {

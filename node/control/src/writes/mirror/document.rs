@@ -190,7 +190,7 @@ async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared,
 /// Holds under every policy, because a broken source often looks like an empty one.
 fn hold_removal(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<SyncStatus> {
     let Write { at, options, .. } = attempt.write;
-    let pinned = BTreeSet::from_iter(attempt.directory.pins(at).map(|(_, pin)| &pin.id));
+    let pinned: BTreeSet<_> = attempt.directory.pins(at).map(|(_, pin)| &pin.id).collect();
     let before = newest.map_or(&[][..], Index::objects);
     // The source never had an object that was added by hand.
     let is_gone = |object: &&Object| sent.get(&object.id).is_none() && !pinned.contains(&object.id);
@@ -266,7 +266,8 @@ fn hold_for(write: &Write, error: WriteError) -> Result<SyncStatus, WriteError> 
     let at = &write.at;
     Ok(match &error {
         WriteError::Unaccepted { findings, .. } => {
-            let names = Vec::from_iter(findings.iter().filter_map(|finding| finding.rule.rsplit('/').next()));
+            let names: Vec<_> =
+                findings.iter().filter_map(|finding| finding.rule.rsplit('/').next()).collect();
             held_until_accepted(write, &error.to_string(), &names.join(","))
         }
         WriteError::Pinned { .. } => SyncStatus::new(

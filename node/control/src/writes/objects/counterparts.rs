@@ -65,7 +65,7 @@ fn ids_of(name: &str, served: &[Arc<Index>]) -> Vec<Id> {
 pub(super) fn hand_over(attempt: &Attempt<'_>, newest: &Index, facts: &mut Facts) {
     let Some(running) = attempt.directory.running_rollout(&attempt.write.at) else { return };
     let all = facts.new_pins.iter().chain(attempt.directory.pins(&attempt.write.at).map(|(_, pin)| &**pin));
-    let stopped = Vec::from_iter(all.filter(|pin| pin.stop.is_some()).map(|pin| pin.id.clone()));
+    let stopped: Vec<_> = all.filter(|pin| pin.stop.is_some()).map(|pin| pin.id.clone()).collect();
     for pin in facts.new_pins.iter_mut().filter(|pin| pin.stop.is_some() && newest.is_foreign(&pin.id)) {
         if newest.counterpart(&pin.id).is_some_and(|id| stopped.contains(&id)) {
             pin.ends_with = Some(running.version);

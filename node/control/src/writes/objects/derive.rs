@@ -84,7 +84,7 @@ pub(super) async fn derive(
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
     let settled = documents.base_index(bases.settled).await?;
-    let served = Vec::from_iter(settled.iter().chain([&newest]).cloned());
+    let served: Vec<_> = settled.iter().chain([&newest]).cloned().collect();
     let has_flags = served.iter().any(|document| !document.format().is_opaque());
     // A stop outlasts the change to a text, so it needs its resume.
     let fits_text =
@@ -125,7 +125,7 @@ pub(super) async fn derive(
     let id_lists = id_lists(attempt.write, directory);
     let based_on = bases.compared;
     let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
-    let later = Vec::from_iter(directory.releases(at, since..Version::MAX).cloned());
+    let later: Vec<_> = directory.releases(at, since..Version::MAX).cloned().collect();
     let is_dry_run = attempt.write.options.mode != Mode::Commit;
     let is_automatic = attempt.write.options.is_automatic;
     let accepted = attempt.write.options.accepted.clone();
@@ -140,7 +140,7 @@ pub(super) async fn derive(
             let known: Vec<&Index> =
                 [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
             let refused = |error| WriteError::Object { error, document: String::new() };
-            let asked = Vec::from_iter(changes.iter().map(|named| named.change.clone()));
+            let asked: Vec<_> = changes.iter().map(|named| named.change.clone()).collect();
             let mut staying =
                 if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
             staying.retain(|(_, pin)| !writer.overrides(pin));
@@ -161,7 +161,7 @@ pub(super) async fn derive(
                 }
             });
             let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
-            let served = Vec::from_iter(settled.iter().chain([&newest]).map(Arc::as_ref));
+            let served: Vec<_> = settled.iter().chain([&newest]).map(Arc::as_ref).collect();
             for ((id, change), asked) in changes.iter_mut().zip(&asked) {
                 if let ObjectChange::Stop(named) = asked
                     && forces
@@ -207,10 +207,13 @@ pub(super) async fn derive(
                         document: &String,
                         staying: &[Numbered],
                         resume: &dyn Fn(&Id) -> Change| {
-                let changes = Vec::from_iter(changes.iter().map(|(id, change)| match change {
-                    Change::Resume(_) => (id.clone(), resume(id)),
-                    _ => (id.clone(), change.clone()),
-                }));
+                let changes: Vec<_> = changes
+                    .iter()
+                    .map(|(id, change)| match change {
+                        Change::Resume(_) => (id.clone(), resume(id)),
+                        _ => (id.clone(), change.clone()),
+                    })
+                    .collect();
                 let layer = Layer { served, version, pins: &pins, staying, based_on: read_version };
                 let edited = Edited::new(&layer, &changes, options);
                 let edited =
@@ -218,7 +221,8 @@ pub(super) async fn derive(
                 edited.map_err(|error| WriteError::Object { error, document: document.clone() })
             };
             // The running rollout has ended the other stops in its own document.
-            let lasting = Vec::from_iter(staying.iter().filter(|(_, pin)| pin.ends_with.is_none()).cloned());
+            let lasting: Vec<_> =
+                staying.iter().filter(|(_, pin)| pin.ends_with.is_none()).cloned().collect();
             let newest =
                 edit(&newest, newest_version, &newest_name, &lasting, &|id| match &made_of_newest {
                     Some(made) => Change::AsIn(made.clone()),
@@ -248,11 +252,13 @@ pub(super) async fn derive(
                 let recorded = stop_of(&staying, id).and_then(|pin| pin.published_at(newest_version));
                 settled.is_some() || recorded != Some(**published)
             });
-            let publications = Vec::from_iter(news.map(|(id, published)| Publication {
-                flag: flag_hash(id),
-                settled: settled.as_ref().and_then(|settled| settled.published.get(id).copied()),
-                newest: *published,
-            }));
+            let publications: Vec<_> = news
+                .map(|(id, published)| Publication {
+                    flag: flag_hash(id),
+                    settled: settled.as_ref().and_then(|settled| settled.published.get(id).copied()),
+                    newest: *published,
+                })
+                .collect();
             let mut draft = Draft::new(newest, settled, &changes);
             draft.explain(is_dry_run, has_two_groups);
             keys.review(&mut draft);
@@ -320,7 +326,7 @@ fn must_be_unchanged(
         };
         Some((id.clone(), problem))
     });
-    let conflicts = Vec::from_iter(conflicts);
+    let conflicts: Vec<_> = conflicts.collect();
     if conflicts.is_empty() { Ok(()) } else { Err(Conflict::Objects(conflicts)) }
 }
 
@@ -338,7 +344,7 @@ fn culprit(id: &str, later: &[Arc<Release>]) -> Option<String> {
         message.strip_suffix(&**reason).is_some_and(|rest| rest.is_empty() || rest.ends_with(": "));
     let why =
         [message, reason].into_iter().take(if is_repeated { 1 } else { 2 }).filter(|text| !text.is_empty());
-    let why = String::from_iter(why.map(|text| format!(": {}", Shown(text))));
+    let why: String = why.map(|text| format!(": {}", Shown(text))).collect();
     Some(format!(", in version {} by {} at {}{why}", release.version, release.author, utc(release.time_ms)))
 }
 

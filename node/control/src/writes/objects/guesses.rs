@@ -101,7 +101,7 @@ async fn earlier(attempt: &Attempt<'_>, derived: &Derived, id: &Id, guess: &Safe
             let changed = release.provenance.changed.as_ref().filter(|changed| changed.is_complete());
             changed.is_none_or(|changed| changed.first.iter().any(|changed| changed.id == *id))
         });
-    for release in Vec::from_iter(suspects.take(MAX_EARLIER_DOCUMENTS)) {
+    for release in suspects.take(MAX_EARLIER_DOCUMENTS).collect::<Vec<_>>() {
         let before = attempt.documents.index_of(directory.replaced_by(at, release)?).await.ok()?.ok()?;
         let value = Stop::new(&before, id, None).ok()??.value;
         if value.json == guess.json {

@@ -14,7 +14,7 @@ pub(super) fn message(attempt: &Attempt<'_>, Derived { draft, ids, changes, .. }
     if !attempt.queued.is_empty() {
         let parts =
             attempt.queued.iter().map(|(_, change)| queue::describe_release(change, &draft.newest.old));
-        let mut message = Vec::from_iter(parts).join("; ");
+        let mut message = parts.collect::<Vec<_>>().join("; ");
         message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
         return message;
     }
@@ -45,7 +45,7 @@ pub(in crate::writes) fn what_was_done<'a>(
     changes: impl Iterator<Item = (&'a str, &'a ObjectChange)>,
     most_bytes: usize,
 ) -> String {
-    let mut changes = Vec::from_iter(changes);
+    let mut changes: Vec<_> = changes.collect();
     changes.sort_by_key(|(_, change)| change.switch().is_none());
     let mut remaining_bytes = most_bytes - "and 10000 more: ".len();
     let parts = changes.iter().map_while(|(id, change)| {

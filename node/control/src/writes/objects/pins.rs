@@ -39,7 +39,7 @@ pub(super) async fn object_facts(
     let mut seen = BTreeSet::new();
     let changed = changed.filter(|changed| seen.insert(changed.id.clone()));
     let head = attempt.directory.head(&attempt.write.at);
-    facts.changed = Some(ChangedIds::new(head, &Vec::from_iter(changed)));
+    facts.changed = Some(ChangedIds::new(head, &changed.collect::<Vec<_>>()));
     facts.takes = attempt.queued.iter().map(|(number, _)| *number).collect();
     if origin == Origin::Objects {
         facts.drops = queue::overtake(attempt, derived, receipt);
@@ -53,11 +53,15 @@ pub(super) async fn object_facts(
             queued.entry(id).or_insert(change);
         }
     }
-    let named = Vec::from_iter(ids.iter().zip(changes).map(|(id, change)| {
-        let maker = queued.get(id).map_or_else(|| own.clone(), |change| queue::maker(change));
-        let is_rollback = matches!(change, ObjectChange::AsInVersion(_));
-        Named { id: id.clone(), intent: change.intent(), is_rollback, maker }
-    }));
+    let named: Vec<_> = ids
+        .iter()
+        .zip(changes)
+        .map(|(id, change)| {
+            let maker = queued.get(id).map_or_else(|| own.clone(), |change| queue::maker(change));
+            let is_rollback = matches!(change, ObjectChange::AsInVersion(_));
+            Named { id: id.clone(), intent: change.intent(), is_rollback, maker }
+        })
+        .collect();
     let writer = pins.writer(origin);
     let all = pins.all();
     // The queue releases a change on one version, so the two need not agree on a stop's value.
@@ -67,7 +71,7 @@ pub(super) async fn object_facts(
     let documents: Vec<[Arc<Index>; 2]> = edited.map(|it| [it.old.clone(), it.new.clone()]).collect();
     // It takes no turn, because a kill switch has waited for one already, and this work is smaller than that.
     let ruling = offload(move || {
-        let steps = Vec::from_iter(documents.iter().map(|[old, new]| Step { old, new }));
+        let steps: Vec<_> = documents.iter().map(|[old, new]| Step { old, new }).collect();
         judge(&writer, &all, Write::Objects { steps: &steps, named: &named })
     });
     let ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;

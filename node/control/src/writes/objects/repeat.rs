@@ -103,7 +103,7 @@ async fn differs_by_stops(
 ) -> Result<bool, WriteError> {
     let Ok(made) = documents.index_of(made).await? else { return Ok(false) };
     let kept = ids.iter().zip(changes).filter(|(_, change)| !change.intent().lifts());
-    let kept = Vec::from_iter(kept.map(|(id, _)| id.clone()));
+    let kept: Vec<_> = kept.map(|(id, _)| id.clone()).collect();
     let (old, new) = (edited.old.clone(), edited.new.clone());
     documents
         .run(move || {

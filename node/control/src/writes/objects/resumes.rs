@@ -145,7 +145,7 @@ fn queued_corrections<'a>(attempt: &Attempt<'a>, derived: &Derived, id: &Id) -> 
     }
     let document = &derived.draft.newest.new;
     let used = document.indirectly_from(&[&**id], |reference| reference.connection.follows());
-    let mut ids = BTreeSet::from_iter(used.iter().map(|reference| reference.to.clone()));
+    let mut ids: BTreeSet<_> = used.iter().map(|reference| reference.to.clone()).collect();
     ids.insert(id.clone());
     ids.extend(document.owner(id));
     let corrects = |change: &&QueuedChange| {

@@ -132,8 +132,8 @@ pub(super) fn describe_stops(
             );
             warnings.push(warning(rule::STOP_UNFORCED, text));
         }
-        let values =
-            BTreeSet::from_iter(draft.documents().filter_map(|it| Some(SafeValue::of(&it.new, id)?.json)));
+        let values: BTreeSet<_> =
+            draft.documents().filter_map(|it| Some(SafeValue::of(&it.new, id)?.json)).collect();
         if values.len() > 1 && !is_queued {
             let text = "a later write can undo this kill switch, because the rollout's two versions give different safe values: \
                         stop it again after the rollout";
@@ -198,5 +198,5 @@ fn running_experiments<'a>(document: &'a Index, layer: &str) -> Vec<&'a str> {
     let delegates =
         document.references_from(layer).iter().filter(|it| it.connection == Connection::Delegates);
     let running = delegates.map(|it| &*it.to).filter(|id| is_running_experiment(document, id));
-    BTreeSet::from_iter(running.map(as_argument)).into_iter().take(MAX_WARNINGS).collect()
+    running.map(as_argument).collect::<BTreeSet<_>>().into_iter().take(MAX_WARNINGS).collect()
 }

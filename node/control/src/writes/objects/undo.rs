@@ -27,7 +27,7 @@ pub(super) async fn refuse_restore(
         let Some(restored) = documents.base_index(release).await? else { continue };
         let served = documents.served_indexes(directory).await?;
         let restores = changes.iter().filter(|named| named.change == ObjectChange::AsInVersion(version));
-        let names = Vec::from_iter(restores.map(|named| named.name.clone()));
+        let names: Vec<_> = restores.map(|named| named.name.clone()).collect();
         let find = move || {
             let [settled, newest] = &served[..] else { return Ok(None) };
             let exists = |id: &str| newest.get(id).or(restored.get(id)).is_some();

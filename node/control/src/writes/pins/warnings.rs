@@ -63,7 +63,7 @@ pub(in crate::writes) fn of_hits(
         };
         Some(Finding::warning(rule, message).at(Shown(&pin.id)))
     });
-    let mut shown = Vec::from_iter(all.by_ref().take(MAX));
+    let mut shown: Vec<_> = all.by_ref().take(MAX).collect();
     if let more @ 1.. = all.count() {
         let text = format!("{more} more pins are undone or kept: see `meridian audit tail`");
         shown.push(Finding::warning(rule::DOCUMENT_MORE, text));
@@ -155,7 +155,7 @@ pub(super) fn of_bounds(at: &EnvironmentRef, left_out: &[Id], evicted: &[Id]) ->
     let named = |ids: &[Id]| {
         /// Keeps the receipt below 2 MB. A write names at most this many objects, and only a rollback changes more.
         const MAX_NAMED: usize = crate::writes::MAX_OBJECT_CHANGES;
-        Vec::from_iter(ids.iter().take(MAX_NAMED).map(|id| Shown(id).to_string())).join(", ")
+        ids.iter().take(MAX_NAMED).map(|id| Shown(id).to_string()).collect::<Vec<_>>().join(", ")
     };
     let left_out = (!left_out.is_empty()).then(|| {
         let count = left_out.len();

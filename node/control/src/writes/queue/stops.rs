@@ -61,7 +61,7 @@ pub(in crate::writes) fn overtake(
 ) -> Vec<DroppedChange> {
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
-    let intents = BTreeMap::from_iter(ids.iter().zip(changes.iter().map(ObjectChange::intent)));
+    let intents: BTreeMap<_, _> = ids.iter().zip(changes.iter().map(ObjectChange::intent)).collect();
     // An alert repeats its stop while the flag's correction waits. That correction cannot undo the stop.
     let repeated = if options.is_automatic && draft.changed.is_empty() {
         attempt.pins().writer(Origin::Objects).binding_stops(&attempt.pins().all())

@@ -32,7 +32,7 @@ struct Sum {
 
 pub(super) async fn check(client: &Client, state: &ClusterState, plan: &Plan) -> Result<(), CommandError> {
     let mut sums = sums(state, plan);
-    let growth = Vec::from_iter(plan.lists.iter().map(|list| list.growth()));
+    let growth: Vec<_> = plan.lists.iter().map(|list| list.growth()).collect();
     if growth.iter().any(|growth| growth.is_new || growth.ids > 0) {
         let now = count_lists(client, plan).await?;
         sums.extend(list_sums(state, &now, &growth));
@@ -102,7 +102,7 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
         // A release that waits for a rollout takes its place.
         has_stages && change.expect_version > 0 && state.running(&name).is_none()
     });
-    let begun = Vec::from_iter(begun.map(|change| change.name()));
+    let begun: Vec<_> = begun.map(|change| change.name()).collect();
     let new_limits = plan.limits.iter().filter(|limit| !state.limits.contains_key(&limit.project));
     let mut sums = vec![
         sum(
@@ -150,10 +150,13 @@ fn list_sums(state: &ClusterState, now: &BTreeMap<String, usize>, growth: &[id_l
     let new_lists = growth.iter().filter(|list| list.is_new).map(|list| &list.environment);
     let mut by_environment = BTreeMap::<_, usize>::new();
     new_lists.clone().for_each(|name| *by_environment.entry(name).or_default() += 1);
-    let mut sums = Vec::from_iter(by_environment.into_iter().map(|(name, added)| {
-        let now = now.get(name).copied().unwrap_or(0);
-        Sum { what: format!("lists in {name}"), now, added, bound: MAX_ID_LISTS_PER_ENVIRONMENT, way_out }
-    }));
+    let mut sums: Vec<_> = by_environment
+        .into_iter()
+        .map(|(name, added)| {
+            let now = now.get(name).copied().unwrap_or(0);
+            Sum { what: format!("lists in {name}"), now, added, bound: MAX_ID_LISTS_PER_ENVIRONMENT, way_out }
+        })
+        .collect();
     let lists = Shared { what: "lists", bound: MAX_ID_LISTS, count: |usage| usage.lists, way_out };
     sums.extend(lists.sums_in(state, new_lists));
 
@@ -182,10 +185,14 @@ async fn count_lists(client: &Client, plan: &Plan) -> Result<BTreeMap<String, us
     let names: Vec<_> = names.into_iter().collect();
     let mut counted = BTreeMap::new();
     for names in names.chunks(CONCURRENT_CALLS) {
-        let calls = JoinSet::from_iter(names.iter().cloned().map(|name| {
-            let client = client.clone();
-            async move { id_lists::of_environment(&client, &name).await.map(|lists| (name, lists)) }
-        }));
+        let calls: JoinSet<_> = names
+            .iter()
+            .cloned()
+            .map(|name| {
+                let client = client.clone();
+                async move { id_lists::of_environment(&client, &name).await.map(|lists| (name, lists)) }
+            })
+            .collect();
         for answer in calls.join_all().await {
             let (name, lists) = answer?;
             counted.insert(name, lists.len());

@@ -231,7 +231,11 @@ mod tests {
         ] {
             let history = history(messages);
             let (changes, base) = since_last_apply(&history);
-            assert_eq!(Vec::from_iter(changes.iter().map(|change| change.version)), expected, "{messages:?}");
+            assert_eq!(
+                changes.iter().map(|change| change.version).collect::<Vec<_>>(),
+                expected,
+                "{messages:?}"
+            );
             assert_eq!(base.map(|base| base.version), expected_base, "{messages:?}");
         }
     }
@@ -253,7 +257,7 @@ mod tests {
             let [before, now, file] =
                 documents.map(|flags| objects(Format::Flagd, format!(r#"{{"flags": {flags}}}"#).as_bytes()));
             let found = undone(&[&history(&[OFF])[0]], &before, &now, &file);
-            assert_eq!(Vec::from_iter(found.iter().map(|object| &*object.id)), expected, "{documents:?}");
+            assert_eq!(found.iter().map(|object| &*object.id).collect::<Vec<_>>(), expected, "{documents:?}");
         }
     }
 }

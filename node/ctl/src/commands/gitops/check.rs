@@ -177,7 +177,8 @@ fn unlifted<'a>(
 }
 
 fn taken_back(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Option<Problem> {
-    let undone = Vec::from_iter(unlifted(release.undoes.pins.iter().filter(|pin| pin.taken_back), overrides));
+    let undone: Vec<_> =
+        unlifted(release.undoes.pins.iter().filter(|pin| pin.taken_back), overrides).collect();
     let message = match release.undoes.unpinned_revert() {
         Some(why) if !overrides.again => format!("the document for {name} was {why}"),
         _ if undone.is_empty() => return None,
@@ -191,16 +192,18 @@ fn pinned(name: &str, undone: Vec<Undoing<'_>>) -> Option<Problem> {
     if undone.is_empty() {
         return None;
     }
-    let ids = BTreeSet::from_iter(undone.iter().map(|it| it.id));
+    let ids: BTreeSet<_> = undone.iter().map(|it| it.id).collect();
     let flags = ids.into_iter().take(MAX_NAMED).map(|id| format!("--over {}", shell_word(id)));
-    let hint =
-        format!("make the same change in the file, or undo it with `{}`", Vec::from_iter(flags).join(" "));
+    let hint = format!(
+        "make the same change in the file, or undo it with `{}`",
+        flags.collect::<Vec<_>>().join(" ")
+    );
     let message = format!("a file for {name} would undo a change: {}", texts(&undone));
     Some(problem(Cause::Pinned, Kind::VersionConflict, reason::OBJECT_CONFLICT, message, &hint))
 }
 
 fn texts(undone: &[Undoing<'_>]) -> String {
-    let named = Vec::from_iter(undone.iter().take(MAX_NAMED).map(|it| it.text.as_str())).join("; ");
+    let named = undone.iter().take(MAX_NAMED).map(|it| it.text.as_str()).collect::<Vec<_>>().join("; ");
     match undone.len().saturating_sub(MAX_NAMED) {
         0 => named,
         more => format!("{named}; and {more} more, which `meridian plan --full` lists"),

@@ -77,7 +77,7 @@ impl Excerpts {
 
 /// Keeps tabs, and escapes what a terminal would hide or obey, so that a changed line ending shows.
 fn visible(text: &[u8]) -> String {
-    let parts = Vec::from_iter(String::from_utf8_lossy(text).split('\t').map(clean_json));
+    let parts: Vec<_> = String::from_utf8_lossy(text).split('\t').map(clean_json).collect();
     parts.join("\t").replace('\u{feff}', "\\ufeff")
 }
 

@@ -209,7 +209,7 @@ impl LeftOut {
         /// A repository may have thousands of projects.
         const MAX_NAMED: usize = 20;
         let line = |names: &BTreeSet<String>, verb: &str, why: &str| {
-            let named = Vec::from_iter(names.iter().take(MAX_NAMED).map(|name| clean(name))).join(", ");
+            let named = names.iter().take(MAX_NAMED).map(|name| clean(name)).collect::<Vec<_>>().join(", ");
             match names.len() {
                 0 => None,
                 1..=MAX_NAMED => Some(format!("{verb} {named}, because {why}")),

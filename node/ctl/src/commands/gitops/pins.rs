@@ -64,7 +64,7 @@ impl Stop {
     pub(super) fn lines(pins: &[Self], now_ms: u64) -> impl Iterator<Item = (String, Vec<&Self>)> {
         by_object(pins, |pin| &pin.id).into_iter().map(move |pins| {
             let texts = pins.iter().map(|pin| format!("{}: {}", age(now_ms, pin.time_ms), clean(&pin.text)));
-            (format!("pinned {}", Vec::from_iter(texts).join("; and ")), pins)
+            (format!("pinned {}", texts.collect::<Vec<_>>().join("; and ")), pins)
         })
     }
 }
@@ -102,9 +102,9 @@ impl OtherPin {
                     Some(_) => format!("{} {} by {}", pin.summary, age(now_ms, pin.time_ms), pin.by),
                     None => pin.summary.clone(),
                 });
-                format!("{} ({})", pins[0].pin.id, Vec::from_iter(summaries).join("; "))
+                format!("{} ({})", pins[0].pin.id, summaries.collect::<Vec<_>>().join("; "))
             });
-            write!(to, "{name} has other pins: {}", clean(&Vec::from_iter(named).join(", ")))?;
+            write!(to, "{name} has other pins: {}", clean(&named.collect::<Vec<_>>().join(", ")))?;
             match objects.len().saturating_sub(MAX_NAMED) {
                 0 => writeln!(to)?,
                 more => writeln!(to, " and {more} more: see `meridian pin list {name}`")?,

@@ -122,7 +122,7 @@ pub(super) async fn make_plan(
     }
     plan.add_matched_settings(&state, &directory);
     let environments = directory.environments();
-    let chosen = BTreeSet::from_iter(directory.choices.iter().map(|(at, _)| at.to_string()));
+    let chosen: BTreeSet<_> = directory.choices.iter().map(|(at, _)| at.to_string()).collect();
     let Directory { configs, lists, limits, left_out, projects, .. } = directory;
     for file in &lists {
         if let Err(error) = plan.add_list(client, &state, file).await {
@@ -222,7 +222,7 @@ impl Plan {
     /// The names in `--over` that lift nothing.
     pub(super) fn unused_over(&self) -> Vec<String> {
         self.overrides
-            .unused_over(&Vec::from_iter(pins::undone_ids(&self.changes, &self.lists).map(str::to_owned)))
+            .unused_over(&pins::undone_ids(&self.changes, &self.lists).map(str::to_owned).collect::<Vec<_>>())
     }
 
     async fn add_list(

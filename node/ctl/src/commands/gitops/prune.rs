@@ -164,7 +164,7 @@ pub(super) fn check(applier: &Applier<'_>, without_file: &[WithoutFile]) -> Resu
         return Err(CommandError::local(message).reason(reason::UPGRADE_NEEDED).hint(hint));
     }
     let doubtful = without_file.iter().filter(|it| it.prune == Prune::NeedsAccept);
-    let names = Vec::from_iter(doubtful.map(WithoutFile::name));
+    let names: Vec<_> = doubtful.map(WithoutFile::name).collect();
     if names.is_empty() || applier.overrides.accepts_removal() {
         return Ok(());
     }

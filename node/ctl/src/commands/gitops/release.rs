@@ -146,7 +146,7 @@ impl DryRun {
     pub(super) fn needs(&self, has_policy: bool) -> Vec<String> {
         let needs = self.response.warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule));
         let needs = needs.filter(|accept| has_policy || !accept.is_policy_check());
-        BTreeSet::from_iter(needs.map(Accept::as_str)).into_iter().map(str::to_owned).collect()
+        needs.map(Accept::as_str).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
     }
 }
 
@@ -259,7 +259,7 @@ pub(super) async fn plan(
     // The plan shows these pins itself.
     let warnings = response.warnings.iter().filter(|it| !dry_run.is_reverted || it.rule != rule::PIN_ENDED);
     let shown = format!("{at} version {}", head.version);
-    let file = match &Vec::from_iter(dry_run.kept.iter().map(|stop| clean(&stop.id)))[..] {
+    let file = match &dry_run.kept.iter().map(|stop| clean(&stop.id)).collect::<Vec<_>>()[..] {
         [] => path.to_owned(),
         stopped => format!("{path} (stopped whatever these lines say: {})", stopped.join(", ")),
     };

@@ -68,7 +68,7 @@ impl Token {
     /// must not be green.
     pub(super) fn other_projects(&self, named: BTreeSet<String>) -> Result<BTreeSet<String>, CommandError> {
         let count = named.len();
-        let others = BTreeSet::from_iter(named.into_iter().filter(|it| !self.is_within(it)));
+        let others: BTreeSet<_> = named.into_iter().filter(|it| !self.is_within(it)).collect();
         if others.is_empty() || others.len() < count {
             return Ok(others);
         }
@@ -77,7 +77,7 @@ impl Token {
 
     pub(super) fn is_for_none_of(&self, named: &BTreeSet<String>) -> CommandError {
         let name = &self.operator.name;
-        let others = Vec::from_iter(named.iter().map(String::as_str)).join(", ");
+        let others = named.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let message =
             format!("the token {name} is for {}, and the files are for {others}", self.scopes.join(", "));
         CommandError::new(Kind::NotAllowed, message).hint("use a token for one of these")

@@ -112,7 +112,7 @@ impl Ledger {
     /// Prints each error on its own, and fails with the last.
     pub(super) fn fail_with_each(self, output: Output) -> Result<(), Exit> {
         let problems = self.entries.iter().flat_map(|entry| &entry.errors);
-        let codes = Vec::from_iter(problems.map(|problem| output.error(&problem.error)));
+        let codes: Vec<_> = problems.map(|problem| output.error(&problem.error)).collect();
         codes.last().map_or(Ok(()), |code| Err(Exit::Code(*code)))
     }
 
@@ -123,7 +123,7 @@ impl Ledger {
             error: &'a CommandError,
             undone: Vec<&'a Entry>,
         }
-        let mut problems = Vec::from_iter(self.entries.iter().flat_map(|entry| &entry.errors));
+        let mut problems: Vec<_> = self.entries.iter().flat_map(|entry| &entry.errors).collect();
         // A script has to learn of an unknown outcome before all else.
         problems.sort_by_key(|problem| (problem.error.code != Kind::OutcomeUnknown, problem.cause));
         let Some(Problem { error, .. }) = problems.first() else { return Ok(()) };
@@ -139,7 +139,7 @@ impl Ledger {
     }
 
     fn text(&self, problems: &[&Problem]) -> String {
-        let mut lines = Vec::from_iter(problems.iter().take(MAX_ERRORS_SHOWN).map(|it| it.error.text()));
+        let mut lines: Vec<_> = problems.iter().take(MAX_ERRORS_SHOWN).map(|it| it.error.text()).collect();
         if let Some(more @ 1..) = problems.len().checked_sub(MAX_ERRORS_SHOWN) {
             lines.push(format!("and {more} more errors: --output json lists them all"));
         }
@@ -147,15 +147,20 @@ impl Ledger {
             if self.has_changed { "left undone:" } else { "nothing was changed; left undone:" }.to_owned(),
         );
         for Entry { item, errors } in self.entries.iter().filter(|entry| !entry.item.changes.is_empty()) {
-            let name =
-                Vec::from_iter(item.project.iter().chain(&item.environment).map(String::as_str)).join("/");
+            let name = item
+                .project
+                .iter()
+                .chain(&item.environment)
+                .map(String::as_str)
+                .collect::<Vec<_>>()
+                .join("/");
             let name = if name.is_empty() { "the cluster" } else { &name };
             let is_unknown = errors.iter().any(|it| it.error.code == Kind::OutcomeUnknown);
             let doubt = if is_unknown { " (the first may have been made)" } else { "" };
             let changes =
                 item.changes.iter().map(|change| change.replace("rollout/", "the arrival of version "));
             lines.push(
-                clean(&format!("  {name}: {}{doubt}", Vec::from_iter(changes).join(", "))).into_owned(),
+                clean(&format!("  {name}: {}{doubt}", changes.collect::<Vec<_>>().join(", "))).into_owned(),
             );
         }
         lines.join("\n")

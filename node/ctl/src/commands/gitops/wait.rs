@@ -82,9 +82,8 @@ pub(super) async fn run(
     limit: Option<Duration>,
 ) -> Result<(), Stopped> {
     let began = Instant::now();
-    let mut waiters = Vec::from_iter(
-        waiting.into_iter().map(|work| Waiter::new(work.at.clone(), Goal::Idle(Box::new(work)))),
-    );
+    let mut waiters: Vec<_> =
+        waiting.into_iter().map(|work| Waiter::new(work.at.clone(), Goal::Idle(Box::new(work)))).collect();
     let mut result = Ok(());
     while result.is_ok() {
         waiters.extend(applier.awaited.drain(..).map(|Awaited { at, version, is_quiet }| {

@@ -11,7 +11,7 @@ const DESCRIPTIVE: &[&str] = &[
 ];
 
 pub(super) fn of(conditions: &[ClaimCondition]) -> Vec<String> {
-    let mut warnings = Vec::from_iter(conditions.iter().filter_map(of_pattern));
+    let mut warnings: Vec<_> = conditions.iter().filter_map(of_pattern).collect();
     if conditions.iter().all(|it| DESCRIPTIVE.contains(&it.claim.as_str())) {
         warnings.push(
             "this rule may admit most accounts of the issuer, because none of its claims identifies an account: add one \
@@ -54,7 +54,7 @@ mod tests {
             ("groups=CN=shop,DC=example", None),
             ("email=*@example.com", None),
         ] {
-            let warnings = of(&Vec::from_iter(claims.split(' ').map(|text| condition(text).unwrap())));
+            let warnings = of(&claims.split(' ').map(|text| condition(text).unwrap()).collect::<Vec<_>>());
             assert_eq!(warnings.len(), usize::from(expected.is_some()), "{claims}");
             assert!(expected.is_none_or(|part| warnings[0].contains(part)), "{warnings:?}");
         }

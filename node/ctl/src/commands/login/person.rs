@@ -43,7 +43,7 @@ fn choose(mut issuers: Vec<Issuer>, asked: Option<&str>) -> Result<Issuer, Comma
         return Err(CommandError::new(Kind::NotFound, "the cluster has no issuer for people")
             .hint("an administrator adds one with `meridian issuer set`; a pipeline signs in with --jwt"));
     }
-    let names = Vec::from_iter(issuers.iter().map(|issuer| issuer.name.as_str())).join(", ");
+    let names = issuers.iter().map(|issuer| issuer.name.as_str()).collect::<Vec<_>>().join(", ");
     issuers.retain(|issuer| asked.is_none_or(|asked| issuer.name == asked));
     match <[Issuer; 1]>::try_from(issuers) {
         Ok([issuer]) => Ok(issuer),

@@ -125,7 +125,7 @@ async fn copy(
     // The checksums are read before the source is asked, so that a slow mirror cannot undo the change of a fast one.
     let (project, environment) = target.at.parts();
     let own = target.client.id_lists(ListIdListsRequest { project, environment }).await?;
-    let own = BTreeMap::from_iter(own.into_iter().map(|list| (list.name, list.checksum)));
+    let own: BTreeMap<_, _> = own.into_iter().map(|list| (list.name, list.checksum)).collect();
     match fetch(source_client, files).await {
         Ok(true) => copied.is_complete = true,
         Ok(false) => return Ok(copied),

@@ -228,7 +228,7 @@ fn words(changed: &Changed) -> Vec<String> {
     let sides = |before: &String, after: &String| {
         let sides =
             [("before:", before), ("after: ", after)].into_iter().filter(|(_, words)| !words.is_empty());
-        Vec::from_iter(sides.map(|(side, words)| format!("  {id} {side} {words}")))
+        sides.map(|(side, words)| format!("  {id} {side} {words}")).collect::<Vec<_>>()
     };
     let is_described =
         changed.description.trim_end_matches(" (on)").ends_with(&format!(" {before} → {after}"))
@@ -325,7 +325,7 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
             change.newest_version
         )];
     };
-    let mut effects = Vec::from_iter(change.changed.iter().map(|changed| line(changed, switch)));
+    let mut effects: Vec<_> = change.changed.iter().map(|changed| line(changed, switch)).collect();
     let subject = match (&change.changed[..], &change.stops[..]) {
         ([only], _) => format!("{} is", only.id),
         // After a restore, a write that changes nothing makes a release too.

@@ -49,7 +49,7 @@ pub struct Create {
 pub(super) async fn run(client: &Client, create: Create, output: Output) -> Result<(), Exit> {
     create.when.iter().filter_map(likely_mistake).for_each(|warning| output.warn(&warning));
     let segments = create.segment.iter().map(|id| json!({"kind": "segment", "segment": id}));
-    let conditions = Vec::from_iter(segments.chain(create.when));
+    let conditions: Vec<_> = segments.chain(create.when).collect();
     let share = create.share.or((!conditions.is_empty()).then_some(100.0));
     let rules =
         Vec::from_iter(share.map(|share| json!({"conditions": conditions, "share": share, "gives": "on"})));

@@ -143,10 +143,9 @@ impl View for Objects {
             .objects
             .iter()
             .map(|object| object.additions.as_ref().map(|it| cells(it, &object.id, now_ms)));
-        let added = Vec::from_iter(added.map(Option::unwrap_or_default));
-        let used = Vec::from_iter(
-            (0..ADDED.len()).filter(|column| added.iter().any(|cells| !cells[*column].is_empty())),
-        );
+        let added: Vec<_> = added.map(Option::unwrap_or_default).collect();
+        let used: Vec<_> =
+            (0..ADDED.len()).filter(|column| added.iter().any(|cells| !cells[*column].is_empty())).collect();
         let heading = ["ID", "KIND", "ON", "TARGETS", "REFERRED TO BY"];
         let mut table = Table::new(heading.into_iter().chain(used.iter().map(|column| ADDED[*column])));
         for (Object { id, kind, enabled, elsewhere, targets, referrers, additions, .. }, added) in

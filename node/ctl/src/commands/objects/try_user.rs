@@ -36,7 +36,7 @@ pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(
     (request.project, request.environment) = asked.environment.parts();
     request.id = asked.id;
     request.context =
-        Value::from_iter(asked.attributes.into_iter().map(|it| (it.name, it.value))).to_string().into();
+        asked.attributes.into_iter().map(|it| (it.name, it.value)).collect::<Value>().to_string().into();
     if let Some(path) = asked.with {
         request.changes.get_or_insert_default().changes = file::read(&path, Change::Put)?.changes;
     }

@@ -229,7 +229,7 @@ impl Policy {
             let own = if bake_ms == self.bake_ms { String::new() } else { format!(" for {}", time(bake_ms)) };
             regions.join("+") + &own
         };
-        let mut stages = Vec::from_iter(self.stages.iter().zip(&self.stage_bake_ms).map(stage));
+        let mut stages: Vec<_> = self.stages.iter().zip(&self.stage_bake_ms).map(stage).collect();
         stages.push(match self.other_regions.as_slice() {
             [] => "all others".to_owned(),
             regions => format!("all others ({})", regions.join(", ")),
@@ -262,13 +262,13 @@ fn time(bake_ms: u64) -> String {
 }
 
 fn pairs<'a>(pairs: impl Iterator<Item = (&'a String, impl std::fmt::Display)>) -> String {
-    Vec::from_iter(pairs.map(|(name, value)| format!("{name}={value}"))).join(",")
+    pairs.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(",")
 }
 
 impl View for Policy {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         writeln!(to, "{}", self.headline())?;
-        let all_ms = Vec::from_iter(self.stage_bake_ms.iter().copied().chain([self.bake_ms]));
+        let all_ms: Vec<_> = self.stage_bake_ms.iter().copied().chain([self.bake_ms]).collect();
         let (unit_ms, unit) = all_ms.iter().map(|bake_ms| time_unit(*bake_ms)).min().unwrap_or((1_000, "s"));
         let unit = if self.confirm { "advances" } else { unit };
         let after = |stages| {

@@ -29,8 +29,8 @@ pub(crate) async fn cluster_status(client: &Client) -> Result<ClusterStatusRespo
 }
 
 fn endpoints(histories: &[History]) -> String {
-    let mut all =
-        Vec::from_iter(histories.iter().flat_map(|history| &history.endpoints).map(ToString::to_string));
+    let mut all: Vec<_> =
+        histories.iter().flat_map(|history| &history.endpoints).map(ToString::to_string).collect();
     all.sort();
     all.join(", ")
 }

@@ -130,7 +130,7 @@ impl Outlook {
     }
 
     pub(crate) fn diagnoses(&self, now_ms: u64) -> Vec<Diagnosis> {
-        let mut diagnoses = Vec::from_iter(self.edges.iter().filter_map(Edge::diagnosis));
+        let mut diagnoses: Vec<_> = self.edges.iter().filter_map(Edge::diagnosis).collect();
         let connected = self.edge_count.saturating_sub(diagnoses.len());
         if diagnoses.len() > MAX_EDGES_SHOWN {
             let seen = format!("{} more are unreachable or stale", diagnoses.len() - MAX_EDGES_SHOWN);

@@ -42,7 +42,7 @@ pub(super) async fn glance(client: &Client, environments: &[Environment]) -> Vec
         request.environment.clone_from(&environment.environment);
         asked.spawn(of_environment(client.clone(), environment.name(), request));
     }
-    let mut switches = Vec::from_iter(asked.join_all().await.into_iter().flatten());
+    let mut switches: Vec<_> = asked.join_all().await.into_iter().flatten().collect();
     switches.sort_by_key(|switch| switch.pin.time_ms);
     switches
 }

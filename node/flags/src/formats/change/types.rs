@@ -124,7 +124,11 @@ mod tests {
         for (format, document, old, new, expected) in cases {
             let [old, new] = [old, new].map(|value| document.replace('X', value));
             let found = changed_types(format, old.as_bytes(), new.as_bytes());
-            assert_eq!(Vec::from_iter(found.iter().map(|it| it.path.as_str())), expected, "{old} to {new}");
+            assert_eq!(
+                found.iter().map(|it| it.path.as_str()).collect::<Vec<_>>(),
+                expected,
+                "{old} to {new}"
+            );
             let [old, new] = [old, new].map(|document| formats::index(format, document.into()).unwrap());
             assert_eq!(changed_types_of_indexed(&old, &new), found);
         }

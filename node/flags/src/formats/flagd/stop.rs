@@ -125,7 +125,7 @@ fn named_value(flag: Node<'_>, word: &str) -> Result<SafeValue, String> {
         let names =
             variants.iter().take(MAX_CHOICES).filter_map(|it| Some(Shown(it.variant.as_ref()?).to_string()));
         let more = if variants.len() > MAX_CHOICES { ", …" } else { "" };
-        format!("one of the variants {}{more}", Vec::from_iter(names).join(", "))
+        format!("one of the variants {}{more}", names.collect::<Vec<_>>().join(", "))
     })
 }
 

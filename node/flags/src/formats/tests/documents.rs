@@ -53,7 +53,7 @@ fn content_counts_what_applications_evaluate() {
 
 #[test]
 fn cancelled_check_stops_without_report() {
-    let items = Value::from_iter((0..500).map(|n| (n.to_string(), n))).to_string();
+    let items = (0..500).map(|n| (n.to_string(), n)).collect::<Value>().to_string();
     for (format, document, pointer) in
         [(Format::Flagd, FLAGS, "/flags"), (Format::Statsig, PROJECT, "/feature_gates")]
     {

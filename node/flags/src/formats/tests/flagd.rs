@@ -118,7 +118,7 @@ fn evaluators_are_followed_within_bounds() {
     let document = edited(&document, "/flags/f/targeting", Some(r#"{"$ref": "0"}"#));
     let doubling =
         (0..30).map(|n| (n.to_string(), json!({"if": vec![json!({"$ref": (n + 1).to_string()}); 2]})));
-    let doubling = Value::from_iter(doubling.chain([("30".to_owned(), json!({"var": "x".repeat(999)}))]));
+    let doubling: Value = doubling.chain([("30".to_owned(), json!({"var": "x".repeat(999)}))]).collect();
     let rows: &[(&str, &str, &[&str])] = &[
         ("/$evaluators/0/if/1", "\"onn\"", &["warning flagd/unknown-variant $.flags.f.targeting.$ref.if[1]"]),
         ("/$evaluators/0/if/1", r#"{"$ref": "0"}"#, &["error flagd/evaluator-text $.flags.f.targeting"]),

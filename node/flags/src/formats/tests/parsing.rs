@@ -9,7 +9,7 @@ fn assert_same_values(by_table: Node<'_>, by_serde: Node<'_>) {
     let text = by_serde.text();
     assert_eq!(by_table.string().map(String::from), serde_json::from_str::<String>(text).ok(), "{text}");
     let children = |node: Node<'_>| {
-        (Vec::from_iter(node.members().iter().map(|(key, _)| key.to_string())), node.items().len())
+        (node.members().iter().map(|(key, _)| key.to_string()).collect::<Vec<_>>(), node.items().len())
     };
     assert_eq!(children(by_table), children(by_serde), "{text}");
     for ((_, one), (_, other)) in by_table.members().into_iter().zip(by_serde.members()) {

@@ -95,7 +95,7 @@ fn unleash_edit_gives_its_finding() {
         document.pointer_mut(owner).unwrap()[key] = value.clone();
         let report = formats::check(Format::Unleash, document.to_string().as_bytes());
         let found = report.findings().iter().map(|found| format!("{} {}", found.severity, found.rule));
-        assert_eq!(Vec::from_iter(found).join(", "), expected, "{owner}/{key}: {value}");
+        assert_eq!(found.collect::<Vec<_>>().join(", "), expected, "{owner}/{key}: {value}");
     }
 }
 
@@ -131,7 +131,7 @@ fn unleash_switch_changes_one_member_and_warns_of_what_opens() {
     let mut expected = document();
     expected["features"][0]["enabled"] = false.into();
     assert_eq!(new, expected);
-    assert_eq!(Vec::from_iter(warnings.iter().map(|found| found.rule)), [rule::OBJECTS_OPENS]);
+    assert_eq!(warnings.iter().map(|found| found.rule).collect::<Vec<_>>(), [rule::OBJECTS_OPENS]);
 }
 
 #[test]

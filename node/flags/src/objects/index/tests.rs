@@ -119,7 +119,7 @@ fn edit_scans_only_the_changed_object() {
         let old = formats::index(format, document.into()).unwrap();
         let new = old.edited(document.replace('1', "22").into()).unwrap();
         let shared = old.objects.iter().zip(&new.objects).map(|(old, new)| Id::ptr_eq(&old.id, &new.id));
-        assert_eq!(Vec::from_iter(shared), [false, true], "{format}");
+        assert_eq!(shared.collect::<Vec<_>>(), [false, true], "{format}");
         assert_eq!(new.rest_source.capacity(), new.rest_source.len(), "the cache counts only its length");
     }
 }

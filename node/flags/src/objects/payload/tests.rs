@@ -29,7 +29,7 @@ fn statsig(graph: &Graph) -> Value {
         "feature_gates": {}, "dynamic_configs": {}, "layer_configs": {}, "condition_map": {},
         "experiment_to_layer": {}, "overrides": {}, "override_rules": {}, "id_lists": {},
         "time": graph.len(), "checksum": graph.len().to_string(), "app_id": "other",
-        "hashed_sdk_keys_to_entities": {"1": {"gates": Vec::from_iter((0..graph.len()).map(mark))}},
+        "hashed_sdk_keys_to_entities": {"1": {"gates": (0..graph.len()).map(mark).collect::<Vec<_>>()}},
     });
     for (n, (app, others)) in graph.iter().enumerate() {
         let (name, value) = (mark(n), if n % 2 == 0 { json!(true) } else { json!({}) });
@@ -74,7 +74,7 @@ fn flagd(graph: &Graph) -> Value {
     let mut set = json!({"flags": {}, "$evaluators": {}, "metadata": {"flagSetId": APPS[0]}});
     let uses = |n: &usize| json!({"$ref": mark(*n)});
     for (n, (app, others)) in graph.iter().enumerate() {
-        set["$evaluators"][mark(n)] = json!({"or": Vec::from_iter(others.iter().map(uses))});
+        set["$evaluators"][mark(n)] = json!({"or": others.iter().map(uses).collect::<Vec<_>>()});
         set["flags"][mark(n)] = json!({"key": mark(n), "state": "ENABLED", "targeting": uses(&n)});
         if *app > 0 {
             set["flags"][mark(n)]["metadata"] = json!({"flagSetId": APPS.get(*app).unwrap_or(&"none")});
@@ -113,7 +113,7 @@ proptest! {
             let part = formats::index(format, text.into()).unwrap();
             for object in part.objects() {
                 prop_assert_eq!(part.text(object), whole.text(whole.get(&object.id).unwrap()));
-                let ends = |index: &Index| Vec::from_iter(index.references_from(&object.id).iter().map(|it| it.to.clone()));
+                let ends = |index: &Index| index.references_from(&object.id).iter().map(|it| it.to.clone()).collect::<Vec<_>>();
                 prop_assert_eq!(ends(&part), ends(&whole));
             }
             for reference in part.references().iter().filter(|found| found.connection.follows()) {
@@ -180,7 +180,7 @@ fn review_reports_first_pull_empty_targets_and_reach() {
     let [old, new] =
         [vec![], vec![1]].map(|needs| index(Format::Statsig, &statsig(&[(0, needs), (2, vec![])])));
     let bound = BTreeSet::from(["wbe".to_owned()]);
-    let messages = |findings: Vec<Finding>| Vec::from_iter(findings.into_iter().map(|it| it.message));
+    let messages = |findings: Vec<Finding>| findings.into_iter().map(|it| it.message).collect::<Vec<_>>();
     assert_eq!(
         messages(pulled_in(Some(&old), &new, &bound)),
         ["keys of target web can read the rules of config/<1>, because gate/<0> refers to it"]

@@ -52,13 +52,13 @@ fn sequence(random: &mut Rng) -> Option<Result<(), String>> {
     // An author's rule with the form of a stop counts as a switch.
     let first = document(format, random).replace(r#""if":[true"#, r#""if":[false"#);
     let [from, to] =
-        random.choice(Vec::from_iter(EDITS.into_iter().filter(|[from, _]| first.contains(*from))))?;
+        random.choice(EDITS.into_iter().filter(|[from, _]| first.contains(*from)).collect::<Vec<_>>())?;
     let mut texts = [first.replacen(from, to, 1), first];
     random.shuffle(&mut texts);
     let [good, bad] = texts.map(|text| Arc::new(formats::index(format, text.into()).unwrap()));
     let id = changed_ids(&good, &bad).pop()?.id;
     let object = good.get(&id)?;
-    let flag = &random.choice(Vec::from_iter(good.nested_in(&id).chain([object])))?.id;
+    let flag = &random.choice(good.nested_in(&id).chain([object]).collect::<Vec<_>>())?.id;
     let value = random.choice(VALUES);
     let stop = |environment: &mut Environment| {
         environment.stop(flag, value).or_else(|| environment.stop(flag, None))
@@ -91,6 +91,6 @@ fn sequence(random: &mut Rng) -> Option<Result<(), String>> {
     } else {
         return Some(Ok(()));
     };
-    let releases = Vec::from_iter(environment.releases.iter().map(|release| text(release)));
+    let releases: Vec<_> = environment.releases.iter().map(|release| text(release)).collect();
     Some(Err(format!("{breach} as {origin:?}, with a stop of {flag}, after\n{}", releases.join("\n\n"))))
 }

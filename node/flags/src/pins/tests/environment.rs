@@ -75,15 +75,17 @@ impl Environment {
             let layer = Layer { served, version: 0, pins: &[], staying: &[], based_on: None };
             self.releases.push(layer.edit(&changes, options).unwrap().new);
         }
-        let steps = Vec::from_iter(
-            old.iter().zip(self.releases.last_chunk::<2>()?).map(|(old, new)| Step { old, new }),
-        );
-        let named = Vec::from_iter(changes.into_iter().map(|(id, _)| Named {
-            id,
-            intent: Intent::Stop,
-            is_rollback: false,
-            maker: maker(Origin::Objects, true),
-        }));
+        let steps: Vec<_> =
+            old.iter().zip(self.releases.last_chunk::<2>()?).map(|(old, new)| Step { old, new }).collect();
+        let named: Vec<_> = changes
+            .into_iter()
+            .map(|(id, _)| Named {
+                id,
+                intent: Intent::Stop,
+                is_rollback: false,
+                maker: maker(Origin::Objects, true),
+            })
+            .collect();
         let writer = writer(Origin::Objects, "ann", PinMode::Default);
         let ruling = judge(&writer, &[], Write::Objects { steps: &steps, named: &named });
         self.pins.extend((0..).zip(ruling.new.pins.into_iter().map(Arc::new)));

@@ -131,7 +131,8 @@ fn law_of_a_stop_holds_in_real_documents() {
     let files = files(std::env::var(DIRECTORY).unwrap().as_ref());
     for format in Format::ALL {
         let valid = files.iter().filter(|file| formats::check(format, file).is_accepted());
-        let pool = Vec::from_iter(valid.map(|file| Arc::new(formats::index(format, file.clone()).unwrap())));
+        let pool: Vec<_> =
+            valid.map(|file| Arc::new(formats::index(format, file.clone()).unwrap())).collect();
         let mut counts = Counts::new();
         for (seed, first) in (0..).zip(pool.iter().cycle().take(3 * pool.len())) {
             walk(seed, first, &pool, &mut counts).unwrap_or_else(|breach| panic!("{breach}"));
@@ -223,14 +224,14 @@ fn walk(seed: u64, first: &Arc<Index>, pool: &[Arc<Index>], counts: &mut Counts)
 
 fn story(breach: &str, first: &Index, steps: &[(Form, Pair)]) -> String {
     let steps = steps.iter().map(|(form, Pair { stopped, alone })| {
-        let stops = Vec::from_iter(stopped.stopped());
+        let stops: Vec<_> = stopped.stopped().collect();
         format!(
             "{form:?} under {stops:?}\n  served {}\n  alone  {}\n",
             line(stopped.served()),
             line(alone.served())
         )
     });
-    format!("from {}\n{}{breach}", line(first), String::from_iter(steps))
+    format!("from {}\n{}{breach}", line(first), steps.collect::<String>())
 }
 
 fn line(document: &Index) -> String {
@@ -244,8 +245,8 @@ pub(super) fn text(document: &Index) -> &str {
 /// The ids of all objects and nested flags, with the labels that a refusal offers.
 fn ids(document: &Index) -> Vec<Id> {
     let objects = document.objects().iter();
-    let mut ids =
-        Vec::from_iter(objects.flat_map(|it| document.nested_in(&it.id).chain([it])).map(|it| it.id.clone()));
+    let mut ids: Vec<_> =
+        objects.flat_map(|it| document.nested_in(&it.id).chain([it])).map(|it| it.id.clone()).collect();
     for path in ["entry/l.a", "entry/l.a.retry"].into_iter().filter(|path| document.get(path).is_none()) {
         if let Some(ObjectError::Ambiguous(choices)) = why_no_flag(document, path) {
             ids.extend(choices);
@@ -264,7 +265,7 @@ impl Pair {
     /// `None` if the write is refused, or has no meaning here.
     fn write(&mut self, form: Form, other: &Arc<Index>, random: &mut Rng) -> Option<()> {
         let served = self.stopped.served().clone();
-        let stopped = random.choice(Vec::from_iter(self.stopped.stopped().cloned()));
+        let stopped = random.choice(self.stopped.stopped().cloned().collect::<Vec<_>>());
         let id = match (stopped, random.u8(..4)) {
             (Some(id), 0) => served.owner(&id).unwrap_or(id),
             (Some(id), 1 | 2) if form != Form::Delete => id,
@@ -333,7 +334,7 @@ impl Pair {
         if self.stopped.stopped().all(is_nested) {
             let [served, alone] =
                 [served, alone].map(|it| text(it).replace("true", "\x01").replace("false", "\0"));
-            let differing = Vec::from_iter(served.bytes().zip(alone.bytes()).filter(|(a, b)| a != b));
+            let differing: Vec<_> = served.bytes().zip(alone.bytes()).filter(|(a, b)| a != b).collect();
             if served.len() != alone.len()
                 || differing.len() > self.stopped.pins.len()
                 || differing.iter().any(|(a, b)| a | b != 1)
@@ -351,7 +352,7 @@ impl Pair {
     }
 
     fn check_resume(&mut self) -> Result<(), String> {
-        for id in Vec::from_iter(self.stopped.stopped().cloned()) {
+        for id in self.stopped.stopped().cloned().collect::<Vec<_>>() {
             self.stopped.resume(&id).ok_or("a resume is refused")?;
         }
         let (resumed, alone) = (self.stopped.served(), self.alone.served());
@@ -379,7 +380,7 @@ fn change(
 ) -> Option<Change> {
     let own = environment.served();
     let of_type = served.get(id)?.of_type;
-    let of_its_type = Vec::from_iter(other.objects().iter().filter(|it| it.of_type == of_type));
+    let of_its_type: Vec<_> = other.objects().iter().filter(|it| it.of_type == of_type).collect();
     let donor = other.get(id).or(random.choice(of_its_type)).map(|object| other.text(object))?;
     let mut member = |text: &str| {
         let (key, value) = random.choice(Node::of(text).members())?;

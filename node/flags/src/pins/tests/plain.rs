@@ -196,7 +196,7 @@ struct Switch {
 /// Each member that is true or false, whether a path names it or not.
 fn switches(value: &Value, above: &str) -> Vec<Switch> {
     let items = value.as_array().into_iter().flatten().enumerate();
-    let mut found = Vec::from_iter(items.flat_map(|(at, item)| switches(item, &format!("{above}/{at}"))));
+    let mut found: Vec<_> = items.flat_map(|(at, item)| switches(item, &format!("{above}/{at}"))).collect();
     for (key, member) in value.as_object().into_iter().flatten().filter(|(key, _)| *key != SAFE_VALUE) {
         let pointer = format!("{above}/{key}");
         found.extend(switches(member, &pointer));
@@ -231,7 +231,7 @@ fn rollback_pins_each_order_of_the_top_level() {
     for bug in ["order-is-not-pinned", ""] {
         BUG.set(bug);
         for _ in 0..100 {
-            let mut entries = Vec::from_iter((0..random.usize(2..6)).map(|key| format!(r#""k{key}":1"#)));
+            let mut entries: Vec<_> = (0..random.usize(2..6)).map(|key| format!(r#""k{key}":1"#)).collect();
             let [good, bad] = [(); 2].map(|()| {
                 random.shuffle(&mut entries);
                 entries.join(",")

@@ -213,7 +213,7 @@ mod tests {
     fn parts_have_all_events_in_order_and_the_metadata() {
         let event =
             |number| json!({"eventName": format!("e \\\"], {number}"), "user": {"a": ["x".repeat(5_000)]}});
-        let mut events = Vec::from_iter((0..2_000).map(event));
+        let mut events: Vec<_> = (0..2_000).map(event).collect();
         events.insert(700, json!({"eventName": "huge", "value": "y".repeat(3 << 20)}));
         let batch = json!({"a": {"events": [1]}, "events": events, "statsigMetadata": {"stableID": "d"}});
         let (parts, dropped) = parts(&format!("{batch:#}")).unwrap();

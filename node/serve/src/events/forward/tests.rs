@@ -117,9 +117,9 @@ impl FarEnd {
             return Kind::Fails;
         }
         let names = request.split('#').skip(1).step_by(2);
-        let names = Vec::from_iter(names.map(|name| name.parse::<usize>().unwrap()));
+        let names: Vec<_> = names.map(|name| name.parse::<usize>().unwrap()).collect();
         let events = || names.iter().map(|name| &self.events[*name]);
-        let tenants = BTreeSet::from_iter(events().map(|it| (&it.project, it.sender as u8))).len();
+        let tenants = events().map(|it| (&it.project, it.sender as u8)).collect::<BTreeSet<_>>().len();
         let kind = events().map(|event| event.kind).max().unwrap();
         self.has_mixed_tenants |= tenants > 1;
         self.has_lost_user |= !request.contains(SHARED_USER);
@@ -166,7 +166,8 @@ impl World {
     fn send(&self, project: &str, sender: Sender, kinds: &[Kind], metadata_bytes: usize) -> bool {
         let mut far_end = self.far_end.lock();
         let names = (far_end.events.len()..).take(kinds.len());
-        let events = Vec::from_iter(names.map(|name| format!(r##"{{"eventName":"#{name}#"}}"##))).join(",");
+        let events =
+            names.map(|name| format!(r##"{{"eventName":"#{name}#"}}"##)).collect::<Vec<_>>().join(",");
         let note = "x".repeat(metadata_bytes);
         let body = format!(r#"{{"events":[{events}],{SHARED_USER},"statsigMetadata":{{"note":"{note}"}}}}"#);
         let at = &EnvironmentRef::parse(project, "live").unwrap();

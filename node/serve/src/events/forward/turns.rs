@@ -142,7 +142,7 @@ impl<D: Destination> Forwarder<D> {
     async fn take_turn(&self, progress: &mut Progress) -> Turn {
         let _turn = self.turns.acquire().await;
         let Some(part) = progress.search.parts.pop_front() else { return self.send_oldest(progress).await };
-        let opened = Vec::from_iter(part.iter().cloned().filter_map(|span| self.open(span)));
+        let opened: Vec<_> = part.iter().cloned().filter_map(|span| self.open(span)).collect();
         if opened.is_empty() {
             return Turn::Answered;
         }
@@ -231,8 +231,8 @@ impl<D: Destination> Forwarder<D> {
 
     /// Accepted events leave the spool at once, so that a crash repeats few of them.
     async fn deliver(&self, request: Vec<Opened>) -> (Vec<Span>, Delivery) {
-        let content = Vec::from_iter(request.iter().map(|opened| &*opened.content)).concat().into();
-        let spans = Vec::from_iter(request.into_iter().map(|opened| opened.span));
+        let content = request.iter().map(|opened| &*opened.content).collect::<Vec<_>>().concat().into();
+        let spans: Vec<_> = request.into_iter().map(|opened| opened.span).collect();
         let events: u64 = spans.iter().map(Span::count).sum();
         let delivery = self.destination.deliver(Chunk { events, content }).await;
         let rejected = match &delivery {

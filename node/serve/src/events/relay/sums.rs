@@ -69,7 +69,7 @@ impl Sum {
         let Usage { app_name, toggles, impact_metrics } = self.usage;
         let app_name = json!(app_name);
         let bucket = json!({"start": self.began_ms, "stop": crate::now_ms(), "toggles": toggles});
-        let impact_metrics = Vec::from_iter(impact_metrics.iter().map(|metric| metric.get())).join(",");
+        let impact_metrics = impact_metrics.iter().map(|metric| metric.get()).collect::<Vec<_>>().join(",");
         format!(r#"{{"appName":{app_name},"instanceId":"browser","bucket":{bucket},"impactMetrics":[{impact_metrics}]}}"#).into()
     }
 

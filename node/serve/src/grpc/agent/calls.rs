@@ -145,7 +145,7 @@ mod tests {
     async fn agent_calls_survive_any_split_into_frames() {
         let bytes = [framed(1), framed(0), framed(300), vec![0, 0, 0, 0, 9, 1]].concat();
         for size in 1..=bytes.len() {
-            let frames = Vec::from_iter(bytes.chunks(size).map(|frame| Ok::<_, Status>(frame.to_vec())));
+            let frames: Vec<_> = bytes.chunks(size).map(|frame| Ok::<_, Status>(frame.to_vec())).collect();
             let mut calls = Calls::new(Body::from_stream(stream::iter(frames)));
             for expected in [Some(1), Some(0), Some(300), None] {
                 assert_eq!(calls.next().await.unwrap().map(|call| call.id), expected, "{size}");

@@ -82,7 +82,7 @@ fn compressed_message_is_one_zstd_stream() {
 async fn compressed_message_is_one_gzip_member() {
     let mut random = fastrand::Rng::with_seed(7);
     for size in [2_000, 1 << 20] {
-        let document = Bytes::from_iter((0..size).map(|_| random.u8(b'a'..b'e')));
+        let document: Bytes = (0..size).map(|_| random.u8(b'a'..b'e')).collect();
         let render = |coding: Coding| std::future::ready(coding.pack_quickly(document.clone()));
         let tail = SharedFields::streamed(
             4,

@@ -50,7 +50,7 @@ impl Door {
 
     fn cancelled(&self, signal: fn(&Signals) -> &CancellationToken) -> Vec<Id> {
         let ids = self.connections.iter().filter(|(_, it)| signal(&it.signals).is_cancelled());
-        Vec::from_iter(BTreeSet::from_iter(ids.map(|(id, _)| *id)))
+        Vec::from_iter(ids.map(|(id, _)| *id).collect::<BTreeSet<_>>())
     }
 }
 
@@ -81,7 +81,7 @@ fn newcomers_without_credential_evict_no_slot() {
     }
     assert!(known.iter().all(|id| door.has_slot(*id)));
     assert_eq!(door.open(), LIMIT);
-    Vec::from_iter(door.connections.keys().copied()).into_iter().for_each(|id| door.leave(id));
+    door.connections.keys().copied().collect::<Vec<_>>().into_iter().for_each(|id| door.leave(id));
     assert_eq!((door.open(), door.connections.len(), door.idle_client_side.len()), (0, 0, 0));
 }
 
@@ -91,7 +91,7 @@ fn server_takes_the_slot_of_an_idle_client_side_sdk_even_above_its_share() {
     let ids = door.fill(client_side(Standing::IdleClientSide));
     let (streaming, standing) = client_side(Standing::StreamingClientSide);
     door.claim(ids[0], streaming, standing);
-    let servers = Vec::from_iter((0..SLOTS).map(|_| door.show(source(99, LIMIT), server(&SHOP, 2))));
+    let servers: Vec<_> = (0..SLOTS).map(|_| door.show(source(99, LIMIT), server(&SHOP, 2))).collect();
     assert_eq!(servers.iter().filter(|id| door.has_slot(**id)).count(), SLOTS - 1);
     assert_eq!(door.cancelled(|it| &it.displaced), ids[1..]);
 }
@@ -111,7 +111,7 @@ fn client_side_sdk_displaces_a_heavier_tenant_only_for_a_stream() {
 fn token_gets_a_bounded_share_of_a_full_node() {
     let mut door = Door::new(LIMIT);
     door.fill(server(&SHOP, 2));
-    let calls = Vec::from_iter((0..LIMIT).map(|_| door.show(source(99, LIMIT), OPERATOR)));
+    let calls: Vec<_> = (0..LIMIT).map(|_| door.show(source(99, LIMIT), OPERATOR)).collect();
     assert_eq!(calls.iter().filter(|id| door.has_slot(**id)).count(), SLOTS / 2);
 }
 

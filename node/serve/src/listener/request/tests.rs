@@ -62,7 +62,7 @@ async fn slow_bodies_are_bounded_and_yield_to_another_connection() {
         bodies.push(tokio::spawn(TimedBody::new(silent, from, state.clone()).collect()));
         tokio::time::sleep(2 * QUICK_BODY).await;
     }
-    let failed = Vec::from_iter((0..bodies.len()).filter(|index| bodies[*index].is_finished()));
+    let failed: Vec<_> = (0..bodies.len()).filter(|index| bodies[*index].is_finished()).collect();
     assert_eq!(failed, [0, options.places.count()]);
 }
 

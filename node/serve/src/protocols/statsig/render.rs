@@ -133,7 +133,7 @@ fn push_part(
         }
         let candidates: Vec<&RawValue> =
             if spec.stop_record.is_some() { Vec::new() } else { serde_json::from_str(rules)? };
-        let kept = Vec::from_iter(candidates.into_iter().map(RawValue::get).filter(asks_holdout));
+        let kept: Vec<_> = candidates.into_iter().map(RawValue::get).filter(asks_holdout).collect();
         // A raw value borrows from the input, so its address gives its offset.
         let start = rules.as_ptr().addr() - part.value.as_ptr().addr();
         out.extend([&part.value[copied..start], "[", &kept.join(","), "]"]);
@@ -152,7 +152,7 @@ fn push_overrides(out: &mut String, overrides: &str, parts: &[Part<'_>]) -> Resu
         return Ok(());
     };
     kept.retain(|(key, _)| !serde_json::from_str::<String>(key).is_ok_and(|name| stopped.contains(&name)));
-    let kept = Vec::from_iter(kept.into_iter().map(|(key, value)| format!("{key}:{value}")));
+    let kept: Vec<_> = kept.into_iter().map(|(key, value)| format!("{key}:{value}")).collect();
     out.extend(["{", &kept.join(","), "}"]);
     Ok(())
 }

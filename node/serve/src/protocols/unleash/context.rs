@@ -62,7 +62,7 @@ fn merge(mut top: Context, properties: Context) -> Context {
 
 fn with_commas(value: &Value) -> String {
     match value {
-        Value::Array(items) => Vec::from_iter(items.iter().map(with_commas)).join(","),
+        Value::Array(items) => items.iter().map(with_commas).collect::<Vec<_>>().join(","),
         Value::String(text) => text.clone(),
         Value::Bool(_) | Value::Number(_) => value.to_string(),
         Value::Null | Value::Object(_) => String::new(),

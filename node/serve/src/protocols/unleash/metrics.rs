@@ -219,7 +219,7 @@ fn convert_bulk(report: &[u8]) -> serde_json::Result<Converted> {
 }
 
 fn batch(events: impl Iterator<Item = String>) -> Bytes {
-    format!(r#"{{"events":[{}]}}"#, Vec::from_iter(events.take(MAX_BATCH_EVENTS)).join(",")).into()
+    format!(r#"{{"events":[{}]}}"#, events.take(MAX_BATCH_EVENTS).collect::<Vec<_>>().join(",")).into()
 }
 
 fn event(application: &str, feature: &str, Counts { yes, no, variants }: &Counts) -> String {

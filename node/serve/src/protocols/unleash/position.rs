@@ -64,7 +64,7 @@ impl Position {
     /// The release that the SDK has, if this node has just served it in this format.
     pub(super) fn base(self, visible: &Visible<'_>, catalog: &Catalog) -> Option<Base> {
         let replaced = visible.all_replaced(catalog).filter(|it| it.release.format == Format::Unleash);
-        let mut others = Vec::from_iter(replaced);
+        let mut others: Vec<_> = replaced.collect();
         let held = others.swap_remove(others.iter().position(|it| self.has_content_of(&it.release))?);
         Some(Base { held, others })
     }

@@ -286,7 +286,7 @@ mod tests {
             let document: Value = serde_json::from_slice(&text).unwrap();
             let names =
                 document["features"].as_array().unwrap().iter().map(|it| it["name"].as_str().unwrap());
-            assert_eq!(Vec::from_iter(names), expected, "{query}");
+            assert_eq!(names.collect::<Vec<_>>(), expected, "{query}");
         }
     }
 

@@ -13,7 +13,7 @@ fn consistency_headers_are_parsed_or_rejected() {
     let none = Consistency::default();
     let check = |headers: &[(&HeaderName, &str)], expected: Result<Consistency, &str>| {
         let headers = headers.iter().map(|(name, value)| ((*name).clone(), value.parse().unwrap()));
-        let read = Consistency::from_headers(&HeaderMap::from_iter(headers));
+        let read = Consistency::from_headers(&headers.collect::<HeaderMap>());
         match expected {
             Ok(consistency) => assert_eq!(read, Ok(consistency)),
             Err(header) => assert!(read.unwrap_err().to_string().starts_with(header)),

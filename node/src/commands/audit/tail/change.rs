@@ -101,5 +101,5 @@ fn version(record: &AuditRecord) -> Option<u64> {
 }
 
 fn joined(parts: &[&str]) -> String {
-    Vec::from_iter(parts.iter().copied().filter(|part| !part.is_empty())).join(": ")
+    parts.iter().copied().filter(|part| !part.is_empty()).collect::<Vec<_>>().join(": ")
 }

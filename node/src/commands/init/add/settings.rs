@@ -22,7 +22,7 @@ pub(super) fn of_node(addition: &Addition<'_>) -> anyhow::Result<Table> {
     let join = table(&mut settings, "join");
     join.retain(|key, _| key == "token_sha256");
     let seeds = nodes.iter().map(|node| node.peer.as_str()).filter(|peer| *peer != site.peer());
-    set(join, "seeds", Vec::from_iter(seeds));
+    set(join, "seeds", seeds.collect::<Vec<_>>());
     if settings.contains_key("peer_tls") {
         name_pair(table(&mut settings, "peer_tls"), &own_files().peer);
     }
@@ -45,7 +45,7 @@ pub(super) fn of_edge(addition: &Addition<'_>) -> anyhow::Result<Table> {
     set(
         upstream,
         "endpoints",
-        Vec::from_iter(nodes.map(|node| format!("{}={scheme}://{}", node.region, node.grpc))),
+        nodes.map(|node| format!("{}={scheme}://{}", node.region, node.grpc)).collect::<Vec<_>>(),
     );
     set(upstream, "token_file", EDGE_TOKEN_FILE);
     if has_tls {

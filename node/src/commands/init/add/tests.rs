@@ -103,7 +103,7 @@ fn added_edge_gets_only_the_secrets_and_names_that_are_asked_for() {
         let edge = cluster.path().join(format!("edge-{id}"));
         let files =
             fs::read_dir(&edge).unwrap().map(|file| fs::read_to_string(file.unwrap().path()).unwrap());
-        assert_eq!(String::from_iter(files).matches("SECRET").count(), given, "{options}");
+        assert_eq!(files.collect::<String>().matches("SECRET").count(), given, "{options}");
         let certificate = CertificateDer::from_pem_file(edge.join("public.pem")).unwrap();
         let parsed = ParsedCertificate::try_from(&certificate).unwrap();
         assert_eq!(verify_server_name(&parsed, &"lb.example".try_into().unwrap()).is_ok(), id == 3);

@@ -29,7 +29,7 @@ pub(super) fn text(addition: &Addition<'_>, warnings: &[String], left_out: &[Str
     let Addition { args, site, role, directory, nodes, .. } = addition;
     let model = addition.model();
     let is_edge = *role == Role::Edge;
-    let mut lines = Vec::from_iter(warnings.iter().map(|warning| format!("warning: {warning}")));
+    let mut lines: Vec<_> = warnings.iter().map(|warning| format!("warning: {warning}")).collect();
     lines.push(format!("wrote {} with the settings of node {}", directory.display(), model.id));
     lines.extend(left_out.iter().map(|line| format!("left out: {line}")));
     if args.own_certificates && model.has_tls() && !is_edge {

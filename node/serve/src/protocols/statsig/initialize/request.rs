@@ -42,9 +42,9 @@ impl Request {
     /// A browser encodes its body as reversed base64 of Latin-1.
     pub fn read(body: &[u8], is_encoded: bool) -> Result<Self, ContextError> {
         let request: Option<Self> = if is_encoded {
-            let reversed = Vec::from_iter(body.iter().rev().copied());
+            let reversed: Vec<_> = body.iter().rev().copied().collect();
             let latin_1 = BASE64_STANDARD.decode(reversed).map_err(|_| ContextError::Malformed)?;
-            read_context(String::from_iter(latin_1.into_iter().map(char::from)).as_bytes())
+            read_context(latin_1.into_iter().map(char::from).collect::<String>().as_bytes())
         } else {
             read_context(body)
         };

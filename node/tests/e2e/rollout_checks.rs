@@ -141,28 +141,8 @@ fn following_check_serves_each_later_rollout() {
     assert_eq!(at.served(), json!({ "v": 3 }));
 }
 
-/// Sets a policy with one stage and a bake time of five seconds.
-fn set_through_v1(at: &Fixture, name: &str) -> Result<(), tonic::Status> {
-    let stages = vec![Stage { regions: vec!["solo".to_owned()] }];
-    let policy = RolloutPolicy { name: name.to_owned(), stages, bake_ms: 5_000, ..Default::default() };
-    let request = SetRolloutPolicyRequest { policy: Some(policy), ..Default::default() };
-    Runtime::new().unwrap().block_on(async {
-        let mut client = admin(&at.cluster.grpc["solo"]).await;
-        client.set_rollout_policy(bearer(&at.cluster.operator_token, request)).await.map(drop)
-    })
-}
-
 #[test]
-fn admin_v1_cannot_make_stops_wait_for_the_stages() {
-    let at = Fixture::staged("v1-stops", "json", r#"{"v":1}"#);
-    set_through_v1(&at, "v1-stops").unwrap();
-    at.run("rollout policy set v1-stops --stages solo --switches stops").ok();
-    let refusal = set_through_v1(&at, "v1-stops").unwrap_err();
-    assert!(refusal.message().contains("SetPolicy of admin v2"), "{refusal}");
-}
-
-#[test]
-fn directory_sets_the_additions_and_admin_v1_cannot_remove_them() {
+fn directory_sets_the_additions_and_an_older_client_keeps_them() {
     let at = Fixture::staged("added", "json", r#"{"v":1}"#);
     let policy = |more: &str| format!("[added]\nbake = '1s'\nguard = ['service-level=off']\n{more}");
     at.write("rollouts.toml", policy("stages = ['solo:30m']\nrequire = ['errors']"));
@@ -172,9 +152,23 @@ fn directory_sets_the_additions_and_admin_v1_cannot_remove_them() {
     at.run("apply DIR").ok();
     at.run("drift DIR").ok();
 
-    let refusal = set_through_v1(&at, "added").unwrap_err();
-    assert!(refusal.message().contains("`meridian rollout policy set added`"), "{refusal}");
-    at.says("rollout policy show added", 0, &["solo for 30 min", "bakes 1 s", "of errors"]);
+    let stages = vec![Stage { regions: vec!["solo".to_owned()] }];
+    let old = RolloutPolicy { name: "added".to_owned(), stages, bake_ms: 5_000, ..Default::default() };
+    let request = SetRolloutPolicyRequest { policy: Some(old), ..Default::default() };
+    let warnings = Runtime::new().unwrap().block_on(async {
+        let mut client = admin(&at.cluster.grpc["solo"]).await;
+        client
+            .set_rollout_policy(bearer(&at.cluster.operator_token, request))
+            .await
+            .unwrap()
+            .into_inner()
+            .warnings
+    });
+    assert!(
+        warnings[0].contains("keeps the bake time of solo (30 min); the required check errors"),
+        "{warnings:?}"
+    );
+    at.says("rollout policy show added", 0, &["solo for 30 min", "bakes 5 s", "of errors"]);
 
     at.write("rollouts.toml", policy("stages = ['solo']"));
     at.says("drift DIR", 2, &["required_checks"]);

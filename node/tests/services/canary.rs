@@ -24,12 +24,12 @@ use crate::targets::{flag_set, project};
 const WHOLE: &str = "secret-of-the-canary";
 const BOUND: &str = "secret-of-the-bound-canary";
 
-async fn set_stages(node: &impl GrpcServer, stages: &[&str]) -> Result<Vec<String>, tonic::Status> {
+async fn set_stages(node: &impl GrpcServer, stages: &[&str]) -> Vec<String> {
     let stages = stages.iter().map(|&region| Stage { regions: vec![region.to_owned()] }).collect();
     let policy =
         Some(RolloutPolicy { name: "default".to_owned(), stages, bake_ms: 600_000, ..Default::default() });
     let request = SetRolloutPolicyRequest { policy, force: true, ..Default::default() };
-    Ok(node.admin().set_rollout_policy(operator(request)).await?.into_inner().warnings)
+    node.admin().set_rollout_policy(operator(request)).await.unwrap().into_inner().warnings
 }
 
 async fn add_canaries(node: &impl GrpcServer) {
@@ -40,7 +40,7 @@ async fn add_canaries(node: &impl GrpcServer) {
         request.set_kind(KeyKind::Canary);
         AdminServiceClient::new(node.channel()).issue_key(operator(request)).await.unwrap();
     }
-    assert_eq!(set_stages(node, &["@canary"]).await.unwrap(), [""; 0]);
+    assert_eq!(set_stages(node, &["@canary"]).await, [""; 0]);
 }
 
 async fn change(node: &impl GrpcServer, action: Action) {
@@ -74,8 +74,8 @@ async fn canary_keys_get_the_head_from_members_until_the_rollout_ends() {
     let node = cluster.leader_node().await;
     node.publish(Format::Statsig, &project(0, 0)).await;
     add_canaries(node).await;
-    // A client of admin v1 cannot remove the stage unawares.
-    assert!(set_stages(node, &["elsewhere"]).await.unwrap_err().message().contains("would remove"));
+    // An older client cannot remove the stage unawares.
+    assert!(set_stages(node, &["elsewhere"]).await[0].contains("keeps the stage @canary"));
     let mut service = node.watch(KEY).await;
     next(&mut service).await.unwrap();
     let mut streams = Vec::new();
@@ -154,7 +154,7 @@ async fn each_stream_of_one_fan_out_gets_its_own_document() {
     let node = Node::start().await;
     node.publish(Format::Statsig, &project(0, 0)).await;
     add_canaries(&node).await;
-    set_stages(&node, &["@canary", node.handle.catalog().region().as_str(), "later"]).await.unwrap();
+    set_stages(&node, &["@canary", node.handle.catalog().region().as_str(), "later"]).await;
     let readers = [(KEY, None), (WHOLE, None), (BOUND, None), (KEY, Some("later"))];
     let mut streams = Vec::new();
     for (key, home) in readers.repeat(5) {

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::audit::action;
-use meridian_model::rollout::{CANARY_STAGE, DEFAULT_POLICY, Policy};
+use meridian_model::rollout::{CANARY_STAGE, DEFAULT_POLICY, Policy, duration_text};
 use meridian_model::state::Directory;
 use meridian_model::{KeyKind, Mutation, Name, Refusal};
 use meridian_proto::admin::{
@@ -41,7 +41,7 @@ pub(in crate::admin) async fn set_policy(
     store_policy(caller, request.base.unwrap_or_default(), Some(&request.additions.unwrap_or_default())).await
 }
 
-/// `additions` is `None` for a call of admin v1.
+/// `additions` is `None` for a client that does not know them.
 async fn store_policy(
     caller: &Caller,
     request: SetRolloutPolicyRequest,
@@ -70,15 +70,11 @@ async fn store_policy(
     } else if !policy.has_stages() {
         policy.stages = first_stages(&name, &regions)?;
     }
-    if additions.is_none() && !is_retry && drops_safeguards(&old, &policy) {
-        let why = format!(
-            "policy {name} has settings that SetRolloutPolicy would remove: change it with SetPolicy of admin v2, or \
-             with `meridian rollout policy set {name}`"
-        );
-        return Err(status::refusal(&Refusal::InvalidPolicy(why)));
+    let mut warnings = Vec::new();
+    if additions.is_none() {
+        warnings.extend(keep_additions(&mut policy, &old));
     }
     policy.check(&name).map_err(|why| status::refusal(&Refusal::InvalidPolicy(why)))?;
-    let mut warnings = Vec::new();
     for region in policy.stages.iter().flatten().filter(|region| !regions.contains_key(region.as_str())) {
         let unknown = format!("no member and no connected edge has the region {region}");
         // A region of the old policy is not misspelt, although its edges may be away.
@@ -204,12 +200,27 @@ pub(super) fn describe(
     }
 }
 
-/// Whether a policy from admin v1 lacks a setting of `old` that its sender may not know of.
-fn drops_safeguards(old: &Policy, new: &Policy) -> bool {
-    old.stops_now
-        || !old.stage_bakes_s.is_empty()
-        || !old.required_checks.is_empty()
-        || old.has_canary_stage && !new.has_canary_stage
+/// Keeps what an older client cannot see, because it would otherwise remove safeguards unawares. Returns a warning.
+fn keep_additions(policy: &mut Policy, old: &Policy) -> Option<String> {
+    let mut kept = Vec::new();
+    if old.has_canary_stage && !policy.has_canary_stage {
+        policy.has_canary_stage = true;
+        kept.push(format!("the stage {CANARY_STAGE}"));
+    }
+    for (&old_stage, &bake_s) in &old.stage_bakes_s {
+        let name = old.stage_name(old_stage);
+        if let Some(stage) = (1..policy.stage_count()).find(|stage| policy.stage_name(*stage) == name) {
+            policy.stage_bakes_s.insert(stage, bake_s);
+            kept.push(format!("the bake time of {name} ({})", duration_text(bake_s)));
+        } else {
+            kept.push(format!("no bake time for {name}, which is no longer a stage"));
+        }
+    }
+    policy.stops_now = old.stops_now && !policy.switches_now;
+    policy.required_checks.clone_from(&old.required_checks);
+    kept.extend(old.required_checks.iter().map(|name| format!("the required check {name}")));
+    let advice = "this client is too old to change that, so use a newer one";
+    (!kept.is_empty()).then(|| format!("the policy keeps {}: {advice}", kept.join("; ")))
 }
 
 /// The two regions with the fewest streams. Of only two regions, one is left for the last stage.

@@ -110,7 +110,7 @@ impl View for LiveEvent {
         let node = self.node.map_or_else(|| "-".to_owned(), |node| format!("node {node}"));
         let environment = if self.environment.is_empty() { "-" } else { &self.environment };
         let Self { kind, name, who, detail, .. } = self;
-        let (name, who) = (pad(name, 20), pad(who, 16));
+        let (name, who) = (pad(&clean(name), 20), pad(&clean(who), 16));
         let line = format!("{when:<12}  {node:<6}  {kind:<8}  {environment:<12}  {name}  {who}  {detail}");
         writeln!(to, "{}", clean(line.trim_end()))
     }
@@ -191,7 +191,7 @@ mod tests {
         };
         check(
             &LiveEvent::from(event),
-            "23:59:59 UTC  node 2  exposure  live          checkout              ada\\n              gate, true\n",
+            "23:59:59 UTC  node 2  exposure  live          checkout              ada\\n             gate, true\n",
             r#"{"time_ms":1727999999000,"node":2,"kind":"exposure","environment":"live","name":"checkout","who":"ada\n","detail":"gate, true"}"#,
         );
         let change = admin::LiveEvent {

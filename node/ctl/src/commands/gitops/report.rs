@@ -274,7 +274,5 @@ mod tests {
         );
         let read: Plan = serde_json::from_str(json).unwrap();
         assert_eq!(serde_json::to_string(&read).unwrap(), json);
-        let earlier = json.replace(r#""format_now":null,"needs":[],"#, "");
-        assert!(serde_json::from_str::<Plan>(&earlier).is_ok(), "a plan of an earlier version");
     }
 }

@@ -181,8 +181,12 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
         fs::write(disk.root.join("ballast"), vec![1; free as usize - (8 << 20)]).unwrap();
     };
     disks.iter().for_each(ballast);
+    // A node that was about to write a snapshot reports that instead.
     until("status names the disks", || {
-        run("status").stdout.matches("space only for emergency changes").count() == 3
+        let status = run("status").stdout;
+        status.matches("space only for emergency changes").count()
+            + status.matches("postpones its snapshot").count()
+            == 3
     });
     // Each attempt has another document, because the leader may take one before it hears of the full disks.
     let mut documents = (10..).map(|number| number.to_string());

@@ -7,13 +7,9 @@ use std::net::TcpStream;
 
 use aws_lc_rs::hmac;
 use meridian_model::KeyHash;
-use meridian_proto::relay::FollowRequest;
-use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use serde_json::{Value, json};
 
-use super::support::{
-    ManualCluster, Node, OPERATOR_TOKEN, SOON, bearer, file, http_exchange, meridian_with, until,
-};
+use super::support::{ManualCluster, Node, OPERATOR_TOKEN, SOON, file, http_exchange, meridian_with, until};
 
 const FLAGS: &str = "/ofrep/v1/evaluate/flags";
 

@@ -95,7 +95,8 @@ fn kubernetes_resource_is_applied_and_published_as_its_flag_set() {
 #[test]
 fn apply_refuses_plan_of_other_cluster() {
     let cluster = shared();
-    let plan = file(r#"{"cluster_id":"other","message":"","changes":[],"limits":[],"unchanged":0}"#);
+    let plan =
+        file(r#"{"cluster_id":"other","message":"","changes":[],"lists":[],"limits":[],"unchanged":0}"#);
     let apply = |path: &str| cluster.meridian(&["apply", "--plan", path]);
     apply(plan.path().to_str().unwrap()).fails(1, &["the plan is for cluster other"]);
     apply(file("error: 1").path().to_str().unwrap()).fails(1, &["is not a plan"]);

@@ -198,7 +198,7 @@ async fn new_secret_is_printed_once_on_stdout() {
         assert!(secret.starts_with(start) && secret.len() == start.len() + 32, "{line}: {secret}");
         let note = text(&shown.stderr);
         assert!(note.contains("shown this once") && !note.contains(secret), "{note}");
-        assert!(!node.asked()[0].request_id.is_empty(), "{line}");
+        assert!(node.asked().iter().any(|asked| !asked.request_id.is_empty()), "{line}");
 
         let json = exits_with(exit::OK, &node.endpoint, &format!("{line} --output json"));
         let json: serde_json::Value = serde_json::from_slice(&json.stdout).unwrap();

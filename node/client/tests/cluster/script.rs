@@ -11,6 +11,7 @@ use meridian_client::Endpoint;
 use meridian_client::forward::FORWARD_TO;
 use meridian_proto::admin::admin_service_server::{AdminService, AdminServiceServer};
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2 as v2;
 use meridian_proto::config::config_service_server::{ConfigService, ConfigServiceServer};
 use meridian_proto::config::*;
 use prost::Message as _;
@@ -91,6 +92,7 @@ impl Node {
         let (to_server, pipes) = mpsc::unbounded_channel();
         let server = tonic::transport::Server::builder()
             .add_service(AdminServiceServer::from_arc(state.clone()))
+            .add_service(v2::admin_service_server::AdminServiceServer::from_arc(state.clone()))
             .add_service(ConfigServiceServer::from_arc(state.clone()));
         tokio::spawn(server.serve_with_incoming(UnboundedReceiverStream::new(pipes)));
         let counting = state.clone();
@@ -398,6 +400,79 @@ admin_service! {
     hold_drill(HoldDrillRequest) -> HoldDrillResponse = Default::default();
     list_audit(ListAuditRequest) -> ListAuditResponse = Default::default();
     verify_audit(VerifyAuditRequest) -> VerifyAuditResponse = Default::default();
+}
+
+/// Version 2 of the admin service. The listed calls have an empty answer.
+macro_rules! admin_service_v2 {
+    ($($name:ident($request:ident) -> $answer:ident;)*) => {
+        #[tonic::async_trait]
+        impl v2::admin_service_server::AdminService for State {
+            $(async fn $name(&self, request: Request<v2::$request>) -> Result<Response<v2::$answer>, Status> {
+                self.act(stringify!($name), &request, String::new()).await?;
+                Ok(Response::new(Default::default()))
+            })*
+
+            async fn write(&self, request: Request<v2::WriteRequest>) -> Result<Response<v2::WriteResponse>, Status> {
+                self.act("write", &request, request.get_ref().request_id.clone()).await?;
+                let mut written = v2::WriteResponse::default();
+                written.set_effect(v2::Effect::Released);
+                written.release = Some(release(1));
+                Ok(Response::new(written))
+            }
+
+            async fn issue_key(&self, request: Request<v2::IssueKeyRequest>) -> Result<Response<v2::IssueKeyResponse>, Status> {
+                self.act("issue_key", &request, request.get_ref().base.clone().unwrap().request_id).await?;
+                let mut issued = v2::IssueKeyResponse::default();
+                issued.key = Some(SdkKey::default());
+                Ok(Response::new(issued))
+            }
+
+            async fn describe_operators(
+                &self,
+                request: Request<v2::DescribeOperatorsRequest>,
+            ) -> Result<Response<v2::DescribeOperatorsResponse>, Status> {
+                self.act("describe_operators", &request, String::new()).await?;
+                let mut described = v2::DescribeOperatorsResponse::default();
+                described.operators.push_mut(Default::default()).base = Some(Operator::default());
+                Ok(Response::new(described))
+            }
+
+            async fn issue_token(&self, request: Request<v2::IssueTokenRequest>) -> Result<Response<v2::IssueTokenResponse>, Status> {
+                self.act("issue_token", &request, request.get_ref().base.clone().unwrap().request_id).await?;
+                let mut issued = v2::IssueTokenResponse::default();
+                issued.operator.get_or_insert_default().base = Some(Operator::default());
+                Ok(Response::new(issued))
+            }
+        }
+    };
+}
+
+admin_service_v2! {
+    history(HistoryRequest) -> HistoryResponse;
+    describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse;
+    compare_objects(CompareObjectsRequest) -> CompareObjectsResponse;
+    try_user(TryUserRequest) -> TryUserResponse;
+    get_projects(GetProjectsRequest) -> GetProjectsResponse;
+    list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;
+    amend(AmendRequest) -> AmendResponse;
+    list_mirrors(ListMirrorsRequest) -> ListMirrorsResponse;
+    report_look(ReportLookRequest) -> ReportLookResponse;
+    finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
+    describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    get_progress(GetProgressRequest) -> GetProgressResponse;
+    force_placement(ForcePlacementRequest) -> ForcePlacementResponse;
+    set_policy(SetPolicyRequest) -> SetPolicyResponse;
+    describe_rollouts(DescribeRolloutsRequest) -> DescribeRolloutsResponse;
+    pass_check(PassCheckRequest) -> PassCheckResponse;
+    list_key_kinds(ListKeyKindsRequest) -> ListKeyKindsResponse;
+    delete(DeleteRequest) -> DeleteResponse;
+    undelete(UndeleteRequest) -> UndeleteResponse;
+    purge(PurgeRequest) -> PurgeResponse;
+    list_deleted(ListDeletedRequest) -> ListDeletedResponse;
+    set_issuer(SetIssuerRequest) -> SetIssuerResponse;
+    set_issuer_rule(SetIssuerRuleRequest) -> SetIssuerRuleResponse;
+    list_issuers(ListIssuersRequest) -> ListIssuersResponse;
+    sign_out(SignOutRequest) -> SignOutResponse;
 }
 
 #[tonic::async_trait]

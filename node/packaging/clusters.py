@@ -219,6 +219,7 @@ def run_chart(containers):
     release.upgrade(environment={"MERIDIAN_JOIN__SEEDS": f"{host_of(pods[1])}:7401"})
     containers.until("three nodes vote", lambda: meridian("member", "list", "--output=json").count('"learner"') == 1)
     serves("1")
+    meridian("reconcile", "--waive", "--yes")
     print("chart: all volumes were lost and restored")
 
     # The learner stops first, so that node 1 has the longer log.
@@ -232,6 +233,7 @@ def run_chart(containers):
     release.offline(1, [*recover, f"--confirm={phrase}"])
     release.upgrade(regions=[{"name": "us-east", "nodes": [1], "edges": 1}])
     serves("2")
+    meridian("reconcile", "--waive", "--yes")
     publish("3")
     check_sidecar(release, environment["MERIDIAN_ENDPOINTS"], "3")
     containers.stop(list(containers.running))

@@ -197,7 +197,7 @@ pub const MAX_CHANGED_IDS_BYTES: usize = 2 << 10;
 /// The pins of an environment. Each whole publish is checked against all of them. The oldest go first, and switches last.
 pub const MAX_PINS: usize = 1_000;
 
-/// The pins of one write, so that one rollback displaces at most half of the others.
+/// The pins of one write other than stops, so that one rollback displaces at most half of the others.
 pub const MAX_NEW_PINS: usize = 500;
 
 /// Keeps the facts of a write below 1 MiB, so that they fit into a log entry beside two documents.

@@ -49,8 +49,8 @@ pub const TAKES_PATCH_METADATA: &str = "meridian-takes-patch";
 /// The gRPC metadata with which a client that reports opens a config stream. See `ReportConfig`.
 pub const CLIENT_ID_METADATA: &str = "meridian-client-id";
 
-/// The gRPC metadata in which a client names the region that it runs in. A member of another region holds the version of a
-/// rollout back until the rollout has reached the client's region.
+/// The gRPC metadata in which a client names the region that it runs in. Every member then gives it the version of
+/// that region.
 pub const CLIENT_REGION_METADATA: &str = "meridian-client-region";
 
 /// `true` on a stream whose client answers each request for a report. Other clients prove that by their first report.

@@ -61,7 +61,7 @@ mod meridian {
             generated!("meridian.admin.v2");
 
             /// The revision of this contract, for the field `needs` of a request.
-            pub const REVISION: u32 = 4;
+            pub const REVISION: u32 = 5;
 
             impl Advice {
                 pub fn new(fact: &str, remedies: &[Remedy]) -> Self {

@@ -11,10 +11,10 @@ pub const PIN_KEPT: &str = "pin/kept";
 pub const PIN_STOPS: &str = "pin/stops";
 pub const STOP_ENDED: &str = "stop/ended";
 pub const STOP_GUESSED: &str = "stop/guessed";
-pub const STOP_INVERTED: &str = "stop/inverted";
 pub const STOP_NONE: &str = "stop/none";
 pub const STOP_UNFORCED: &str = "stop/unforced";
 pub const STOP_UNGUARDED: &str = "stop/unguarded";
+pub const STOP_VALUE_NEEDED: &str = "stop/value-needed";
 pub const STOP_WAITS: &str = "stop/waits";
 
 /// Begins each rule about a stop.

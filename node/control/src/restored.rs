@@ -1,29 +1,30 @@
 //! Tells operators about environments whose newest versions a restore or a recovery may have lost.
 //!
-//! Clients keep a lost version, with its stops, until the next publish replaces it.
+//! Clients keep a lost version, with its stops, until the next one replaces it.
 
 use meridian_model::EnvironmentRef;
 use meridian_model::state::Directory;
 use meridian_proto::admin::Diagnosis;
 use meridian_serve::observability::diagnosis::Subject;
 
-/// Whether the environment has not been published since the restore. A purged name is cut too, at a floor of its own.
+/// Whether the environment has had no version since the restore. After a restore by 0.6.0 it is not locked.
 fn is_restored(directory: &Directory, at: &EnvironmentRef) -> bool {
-    directory.environment(at).is_some_and(|it| it.is_cut() && it.version_floor == directory.version_floor())
+    directory.environment(at).is_some_and(|it| it.is_cut() && directory.was_restored(it))
 }
 
 pub(crate) fn diagnoses(directory: &Directory) -> impl Iterator<Item = (EnvironmentRef, Diagnosis)> {
     let restored = directory.environments().filter(|(at, it)| it.head > 0 && is_restored(directory, at));
     restored.map(|(at, _)| {
-        let seen = format!(
-            "{at} has not been published since the cluster was restored or recovered. Its clients may hold a lost \
-             version with kill switches that the next publish lifts"
-        );
+        let seen = if directory.is_locked(at) {
+            format!("{at} is locked since the cluster was restored or recovered, so it takes no change, not even a stop")
+        } else {
+            format!("{at} has not been published since the cluster was restored or recovered, and its next version lifts lost stops")
+        };
         let advice = format!(
-            "compare `meridian get {at}` with the document of an edge or an agent, repeat the lost kill switches in \
-             one `meridian flag stop`, and then publish"
+            "`meridian reconcile {at} --edge URL` repeats the lost kill switches, and `meridian reconcile {at} --waive` gives them up"
         );
-        (at.clone(), Subject::Restore.warning(seen, advice))
+        let diagnosis = if directory.is_locked(at) { Subject::Restore.needs_human(seen, advice) } else { Subject::Restore.warning(seen, advice) };
+        (at.clone(), diagnosis)
     })
 }
 

@@ -4,11 +4,14 @@
 //! | module | subject |
 //! |---|---|
 //! | `pipeline` | the steps of every write: begin here |
+//! | `route` | the kind of a write, and its way to the regions |
 //! | `request`, `receipt`, `error` | what goes in and comes out |
 //! | `attempt`, `log` | what the preparation of a write may see, and what proposes its result |
-//! | `publish`, `rollback`, `objects`, `lists` | what each kind of write proposes |
+//! | `publish`, `rollback`, `objects`, `lists`, `reconciliation` | what each kind of write proposes |
+//! | `rollback_target` | the stops and resumes that a plain rollback passes over |
+//! | `inherited_stops` | the stops that a leader of 0.6.0 has staged or queued |
 //! | `mirror` | the writes of mirrors, their syncs, and the rule that off wins |
-//! | `mitigations` | whether a rollout is a mitigation, and whether a stop skips the stages |
+//! | `mitigations` | whether a rollout is a mitigation |
 //! | `draft` | the documents that a change of objects gives |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
@@ -24,6 +27,7 @@ mod documents;
 mod draft;
 mod error;
 mod faults;
+mod inherited_stops;
 mod interventions;
 mod lists;
 mod log;
@@ -35,8 +39,11 @@ mod pipeline;
 mod publish;
 mod queue;
 mod receipt;
+mod reconciliation;
 mod request;
 mod rollback;
+mod rollback_target;
+mod route;
 mod running;
 mod safe_values;
 mod schedule;
@@ -54,12 +61,13 @@ use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
 pub(crate) use mirror::{Overdue, State as MirrorState, SyncStatus, must_mirror};
 pub(crate) use objects::resolve as resolve_changes;
-pub(crate) use queue::{describe as describe_queued, waits_for_operator};
+pub(crate) use queue::describe as describe_queued;
 pub(crate) use receipt::{Effect, GitRevert, ListChanged, Queued, Receipt, Schedule};
 pub(crate) use request::{
-    Author, ListChange, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace, Sender, To,
-    What, WhenBusy, Write, check_objects, old_versions, reason, text,
+    Author, ListChange, LostDocument, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace,
+    Sender, To, What, WhenBusy, Write, check_objects, old_versions, reason, text,
 };
+pub(crate) use route::{Kind, Route};
 
 use meridian_serve::reads::access::Access;
 use meridian_serve::shares::Shares;

@@ -10,7 +10,7 @@ use crate::commands::drain::Goal;
 use crate::commands::{
     contexts, drain, drill, events, expired, follow, get, gitops, history, id_lists, issuers, journal, keys,
     login, members, mirror, objects, operators, outcome, pins, placement, projects, publish, queue, quota,
-    rollout, slo, status, upgrade,
+    reconcile, rollout, slo, status, upgrade,
 };
 use crate::connection::Connection;
 use crate::credential_files::Reloaded;
@@ -255,6 +255,18 @@ pub enum Command {
     #[command(after_help = examples!("meridian undrain 2", "meridian undrain --region us-east"))]
     Undrain(drain::DrainArgs),
 
+    /// Unlock environments after a restore or a recovery, and repeat the kill switches that were lost
+    ///
+    /// Edges and agents keep their last version through a restore. The command compares that with the restored one, and
+    /// stops each flag that is off or stopped there, but on in the restored version or missing from it. It lists all other
+    /// differences for you to repeat, and asks before it publishes. Exits with 1 if an environment stays locked.
+    #[command(after_help = examples!(
+        "meridian reconcile --edge https://edge-1.example:7400",
+        "meridian reconcile shop/production --from lost.json",
+        "meridian reconcile shop/staging --waive"
+    ))]
+    Reconcile(reconcile::Reconcile),
+
     /// Finish an upgrade of the cluster
     #[command(subcommand)]
     Upgrade(upgrade::UpgradeCommand),
@@ -330,6 +342,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Object(command) => objects::run(client, command, output).await,
         Command::Pin(command) => pins::run(client, command, output).await,
         Command::Queue(command) => queue::run(client, command, output).await,
+        Command::Reconcile(args) => reconcile::run(client, &connection.options, args, output).await,
         Command::Upgrade(command) => upgrade::run(client, command, output).await,
         Command::List(command) => id_lists::run(client, command, output).await,
         Command::Plan(args) => gitops::plan(client, args, output).await,

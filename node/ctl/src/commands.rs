@@ -29,6 +29,7 @@ pub(crate) mod projects;
 pub(crate) mod publish;
 pub(crate) mod queue;
 pub(crate) mod quota;
+pub(crate) mod reconcile;
 pub(crate) mod rollout;
 pub(crate) mod slo;
 pub(crate) mod status;

@@ -171,7 +171,11 @@ impl CommandError {
         };
         let findings = || self.findings.iter().filter(|finding| !is_told(finding));
         for finding in findings().take(MAX_FINDINGS_SHOWN) {
-            let _ = write!(text, "\n  {}", crate::findings::line(finding));
+            let _ = if finding.rule == rule::STOP_VALUE_NEEDED {
+                write!(text, "\nhint: {}", clean(&finding.message))
+            } else {
+                write!(text, "\n  {}", crate::findings::line(finding))
+            };
         }
         if let Some(more @ 1..) = findings().count().checked_sub(MAX_FINDINGS_SHOWN) {
             let _ = write!(text, "\n  and {more} more: --output json lists them all");

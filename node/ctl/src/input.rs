@@ -34,6 +34,21 @@ pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, Comm
     converted(path, document.ok_or_else(|| too_large(path))?, format)
 }
 
+/// Fails unless the operator answers yes on a terminal. `hint` names the option that answers in advance.
+pub(crate) fn confirm(question: &str, hint: &str) -> Result<(), CommandError> {
+    use io::{IsTerminal as _, Write as _};
+    if !io::stdin().is_terminal() {
+        return Err(CommandError::local("nothing was done: there is no terminal to confirm on").hint(hint));
+    }
+    let _ = write!(io::stderr(), "{question} [y/N] ");
+    let mut answer = String::new();
+    if io::stdin().read_line(&mut answer).is_ok() && matches!(answer.trim(), "y" | "Y" | "yes") {
+        Ok(())
+    } else {
+        Err(CommandError::local("nothing was done: you did not agree"))
+    }
+}
+
 /// Converts YAML and Kubernetes resources, if the format takes them. `path` names the document in errors.
 pub(crate) fn converted(
     path: &str,

@@ -8,6 +8,8 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | [`lost_stops`] | the stops that a client has, and a restored backup lacks |
+//! | [`stop_values`] | the value that a stop gives, if that is known |
 //! | [`pins`] | what a write does to pins, and what they do to the write |
 //! | [`mitigation`] | whether a change only moves users toward safe values |
 //! | [`checks`] | the limits on what one publish changes |
@@ -29,9 +31,11 @@ pub mod edits;
 pub mod findings;
 pub mod formats;
 pub mod json;
+pub mod lost_stops;
 pub mod mitigation;
 pub mod objects;
 pub mod pins;
 pub mod rule_model;
 pub mod rules;
+pub mod stop_values;
 pub mod stops;

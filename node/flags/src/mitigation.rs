@@ -5,16 +5,14 @@
 mod users;
 
 use std::cell::Cell;
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use meridian_model::Format;
 use meridian_model::pin::Pin;
 
 use crate::formats::safe_value;
 use crate::json::{Kind, Node};
-use crate::objects::{
-    Connection, Id, Index, Object, SafeValue, changed_ids, differs_in_value, nested, switch,
-};
+use crate::objects::{Id, Index, Object, SafeValue, changed_ids, differs_in_value, nested, switch};
 use crate::rule_model::grammar::compact;
 use crate::rules;
 use crate::stops::{Stop, is_inverted, is_running_experiment};
@@ -43,33 +41,10 @@ pub struct Compass<'a> {
 
 /// The safe value that needs no guess: the declared one, or false for an on/off flag that is not a kill switch.
 pub fn known_safe_value(index: &Index, id: &Id) -> Option<String> {
-    let object = index.get(id).filter(|object| !is_group_of_users(object))?;
+    index.get(id).filter(|object| !is_group_of_users(object))?;
     let stop = Stop::new(index, id, None).ok()??;
-    let declared = safe_value::chosen(object.of_type, Node::of(index.source(object)));
-    let is_known = !stop.is_guess && (matches!(declared, Some(Ok(_))) || !is_inverted(index, id));
+    let is_known = stop.is_declared || stop.value.json == "false" && !is_inverted(index, id);
     is_known.then_some(stop.value.json)
-}
-
-/// Whether a stop of this flag with this value could give users another flag, also through flags in between.
-pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
-    /// Bounds the work, because each reference reads the rules of a flag. Further ones count as a launch.
-    const MAX_REFERENCES: usize = 100;
-    let mut seen = BTreeSet::from([id]);
-    let mut open: Vec<_> = index.references_to(id).collect();
-    for _ in 0..MAX_REFERENCES {
-        let Some(reference) = open.pop() else { return false };
-        let may_open = match reference.connection {
-            Connection::Fails | Connection::Reads => true,
-            Connection::Passes => value != "false" || rules::keeps_out(index, &reference.from, &reference.to),
-            _ => continue,
-        };
-        if may_open {
-            return true;
-        } else if seen.insert(&reference.from) {
-            open.extend(index.references_to(&reference.from));
-        }
-    }
-    true
 }
 
 impl<'a> Compass<'a> {
@@ -192,7 +167,7 @@ fn likely_safe_value(index: &Index, flag: &Object) -> Option<String> {
 }
 
 /// Such a gate has no safe value, because rules also use it to keep users out.
-fn is_group_of_users(object: &Object) -> bool {
+pub(crate) fn is_group_of_users(object: &Object) -> bool {
     ["segment", "holdout"].contains(&&*object.kind)
 }
 

@@ -12,7 +12,7 @@ mod tests;
 
 pub use hits::{Effect, PinHit, Switched, Writer};
 pub use judge::{Named, WholeWrite, Write, is_switched_here, judge};
-pub use layer::{Layer, Layered, lifted};
+pub use layer::{Layer, Layered, lifted, resumed};
 pub use make::{Maker, NewPins, Step};
 pub use ruling::{OtherItem, Ruling};
 pub use stops::{Stops, held, stop_of};

@@ -24,8 +24,8 @@ pub use safe_values::removed_safe_values;
 #[derive(Clone, Debug)]
 pub struct Stop {
     pub value: SafeValue,
-    /// Neither the operator nor the flag has named the value, and the flag has more values than on and off.
-    pub is_guess: bool,
+    /// The flag declares the value as its safe one.
+    pub is_declared: bool,
     /// It ends an experiment, also for users with a stored group. The stops of 0.3.0 do not.
     ends_groups: bool,
     /// The flag is inside an entry of plain JSON. The stop then changes one boolean that exists, and has no stub.
@@ -39,14 +39,15 @@ pub struct Stop {
 }
 
 impl Stop {
-    /// The stop of an object that the document has. `None` if the operator names no value, and the object has no safe one.
+    /// The stop of an object that the document has. Without a named or declared value it takes the format's default, which
+    /// only [`crate::stop_values`] can judge. `None` if there is no such default.
     pub fn new(index: &Index, id: &Id, named: Option<&str>) -> Result<Option<Self>, ObjectError> {
         let object = index.get(id).ok_or_else(|| ObjectError::Unknown(id.to_string()))?;
         object.enabled.ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
         let stopping = index.structure().stop;
         let lifted = lift(object.of_type, Node::of(index.source(object)), Layout::default());
         let stored = chosen(object.of_type, Node::of(&lifted)).and_then(Result::ok);
-        let is_chosen = named.is_some() || stored.is_some();
+        let is_declared = named.is_none() && stored.is_some();
         let value = match named {
             None => stored.or_else(|| (stopping.safe_value)(object.of_type, Node::of(&lifted))),
             Some(word) => Some((stopping.named_value)(Node::of(&lifted), word).map_err(|choices| {
@@ -54,12 +55,30 @@ impl Stop {
                 ObjectError::Impossible { id: id.clone(), problem }
             })?),
         };
-        Ok(value.map(|value| Self {
-            is_guess: !is_chosen && Node::of(&value.json).kind() != Kind::Bool,
-            ends_groups: true,
-            meets_published: true,
-            ..Self::with(index, id, value)
-        }))
+        Ok(value.map(|value| Self { is_declared, ..Self::afresh(index, id, value) }))
+    }
+
+    /// The stop with a value that an operator has typed. A word that names a variant in any of the `documents` means that
+    /// variant. Otherwise it may be any value of the flag's type. Each document has the flag.
+    pub fn named(documents: &[&Index], id: &Id, word: &str) -> Result<Self, ObjectError> {
+        let mut refusal = ObjectError::Unknown(id.to_string());
+        for document in documents {
+            match Self::new(document, id, Some(word)) {
+                Ok(Some(stop)) => return Ok(stop),
+                Ok(None) => {}
+                Err(error) => refusal = error,
+            }
+        }
+        let other = documents.iter().find_map(|document| {
+            let flag = Node::of(document.source(document.get(id)?));
+            let value = (document.structure().stop.other_value)(flag, word)?;
+            Some(Self::afresh(document, id, value))
+        });
+        other.ok_or(refusal)
+    }
+
+    fn afresh(index: &Index, id: &str, value: SafeValue) -> Self {
+        Self { ends_groups: true, meets_published: true, ..Self::with(index, id, value) }
     }
 
     /// The stop that a document holds.
@@ -77,7 +96,7 @@ impl Stop {
     fn with(index: &Index, id: &str, value: SafeValue) -> Self {
         Self {
             value,
-            is_guess: false,
+            is_declared: false,
             ends_groups: !is_running_experiment(index, id),
             is_nested: index.nested(id).is_some(),
             meets_published: false,
@@ -101,12 +120,6 @@ impl Stop {
             Targets::One(_) if served.get(id).is_some() => self.with_targets_of(served, id),
             Targets::One(_) | Targets::Several(_) | Targets::None => self.clone(),
         }
-    }
-
-    /// Whether the document can give its value. It cannot if the flag has values of another type there.
-    pub(crate) fn fits(&self, index: &Index, id: &str) -> bool {
-        let old = index.get(id).map(|object| index.source(object));
-        self.holds_in(index, id) || self.force(index, id, Layout::default()).as_deref() != old
     }
 
     /// Whether the document has no boolean for this stop of a nested flag.
@@ -138,7 +151,7 @@ impl Stop {
         let unforced = if is_published { text.to_string() } else { lift(of_type, node, layout) };
         let mut forcing = Forcing::new(of_type, node, unforced, layout);
         forcing.is_stub |= object.is_none();
-        forcing.needs_record = object.is_some_and(|object| (stopping.has_exceptions)(index, object));
+        forcing.needs_record = stopping.needs_record;
         if (stopping.force)(&mut forcing, &self.value).is_none() {
             return old.map(str::to_owned);
         }
@@ -335,6 +348,15 @@ fn activity_member(of_type: Type, object: Node<'_>) -> Option<&'static str> {
         .and(Some(experiments.activity_member))
 }
 
-fn has_marks(of_type: Type, object: Node<'_>) -> bool {
+/// A flag that has the record of a stop in `sent`, and none in `served`.
+pub fn with_ended_stop<'a>(served: &Index, sent: &'a Index) -> Option<&'a Id> {
+    let is_marked = |index: &Index, object| has_record(Node::of(index.source(object)));
+    let mut marked = sent.objects().iter().filter(|flag| is_marked(sent, flag));
+    marked
+        .find(|flag| served.get(&flag.id).is_some_and(|now| !now.is_stopped && !is_marked(served, now)))
+        .map(|flag| &flag.id)
+}
+
+pub(crate) fn has_marks(of_type: Type, object: Node<'_>) -> bool {
     lift(of_type, object, Layout::default()) != object.text()
 }

@@ -35,7 +35,7 @@ const GROUPS: &[(&str, &[&str])] = &[
     ("Running nodes", &["init", "serve", "edge", "check-config", "health", "cert", "token"]),
     ("Changing the cluster", &["member", "leader", "placement", "drain", "undrain", "upgrade", "journal"]),
     ("Checking the cluster", &["doctor", "slo", "drill", "bench"]),
-    ("Backup and recovery", &["backup", "restore", "recover"]),
+    ("Backup and recovery", &["backup", "restore", "recover", "reconcile"]),
     ("Shell", &["completions"]),
 ];
 

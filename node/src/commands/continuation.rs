@@ -13,7 +13,8 @@ pub(super) const UNLESS_REHEARSAL: &str = "  In a rehearsal, these steps would h
 pub(super) const LAST_STEPS: &str = "  \
   3. Let in each node that logs \"waiting to be let in\": meridian member add HOST:PORT
   4. If `meridian member list` still shows one voter, give two learners a vote: meridian member promote NODE NODE
-  5. Check the result: meridian status --wait healthy --check";
+  5. Repeat the lost kill switches, which unlocks the environments: meridian reconcile --edge URL
+  6. Check the result: meridian status --wait healthy --check";
 
 #[derive(Debug, Args)]
 pub(super) struct Floor {
@@ -26,9 +27,8 @@ pub(super) struct Floor {
 pub(super) fn text(Continuation { next_version, revision, clock_is_behind }: Continuation) -> String {
     let mut text = format!(
         "versions continue at {next_version} and revisions at {revision}, above all lost ones. a client that holds a \
-         lost version keeps it until the next publish to its environment. kill switches that are newer than \
-         this data are \
-         lost: repeat each `meridian flag stop` before that publish, with all flags of an environment in one command\n\
+         lost version keeps it, with its kill switches, so each environment refuses new versions until it is reconciled. \
+         do not restart edges and agents before that\n\
          newer keys and tokens are lost too, so their clients get no stop: bring each key back with \
          `meridian key create PROJECT/ENV --import -`, and give each such edge a new token"
     );

@@ -91,5 +91,6 @@ def test_backup_is_taken_verified_and_restored(start_node, keep, tmp_path):
     node.restart(data_dir=str(restored))
     assert node.meridian("get", "shop/live") == documents[-1]
     assert node.meridian("get", "shop/live", "--version", 1) == documents[0]
+    node.meridian("reconcile", "--waive", "--yes", "--deadline=60s")
     node.publish("shop/live", documents[0], "json", "--message=after the restore", "--deadline=60s")
     assert re.search(r'"version":\d{13},', node.meridian("history", "shop/live", "--limit=1", "--output=json"))

@@ -377,6 +377,7 @@ fn agent_and_edge_whose_credentials_a_restore_has_lost_are_named_and_hold_the_wa
     meridian(&["restore", &backup, "--config", node.config.to_str().unwrap()]).ok();
     node.start_ready();
     assert_eq!(fetch(node, CONFIG, &revoked).0, 401);
+    run(&cluster, "reconcile --waive --yes").ok();
     let late = stop_for_all(&cluster);
     assert!(late.code == 11 && late.stderr.contains("more to appear"), "{late:?}");
     let lost = [id_of(&key), id_of(&token)];

@@ -36,7 +36,10 @@ fn long_help_has_all_commands() {
     for line in ["--help", "help"] {
         let help = meridian(&[line]).ok();
         assert_eq!(commands_under(&help, "Start here:\n")[..3], ["dev", "publish", "flag"]);
-        assert_eq!(commands_under(&help, "Backup and recovery:\n"), ["backup", "restore", "recover"]);
+        assert_eq!(
+            commands_under(&help, "Backup and recovery:\n"),
+            ["backup", "restore", "recover", "reconcile"]
+        );
     }
     assert_eq!(meridian(&["version"]).ok(), meridian(&["--version"]).ok());
 }

@@ -54,7 +54,7 @@ fn agent_that_fails_over_keeps_its_stage_and_gets_a_stop() {
 }
 
 #[test]
-fn cross_region_client_does_not_hold_the_stage_and_a_region_only_delays() {
+fn cross_region_client_does_not_hold_the_stage_and_gets_the_version_of_its_region() {
     let (cluster, key) = rolling_out("--bake 1s --confirm");
     let first = cluster.nodes[0].listen.grpc;
     let mut watcher = cluster.spawn(&words(&format!("watch shop/live --endpoints r3={first} --token {key}")));
@@ -76,6 +76,6 @@ fn cross_region_client_does_not_hold_the_stage_and_a_region_only_delays() {
         response.map(|it| it.into_inner().release.unwrap().version).map_err(|status| status.code())
     };
     assert_eq!(["r1", "r2", "r3", "typo"].map(|region| version(0, region)), [Ok(2), Ok(1), Ok(1), Ok(2)]);
-    assert_eq!(version(2, "r1"), Ok(1), "naming an earlier stage gains nothing");
+    assert_eq!(["r1", "r2", "typo"].map(|region| version(2, region)), [Ok(2), Ok(1), Ok(1)]);
     assert_eq!(version(0, "Not A Region"), Err(tonic::Code::InvalidArgument));
 }

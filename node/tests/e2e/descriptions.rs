@@ -54,11 +54,11 @@ fn all_places_say_stopped_resumed_and_the_percentage() {
 }
 
 #[test]
-fn staged_stop_is_not_announced_as_complete() {
+fn staged_change_is_not_announced_as_complete() {
     let at = Fixture::staged("described-stages", "flagd", &flags());
-    at.run("flag stop ENV cart").says(&["cart: stopped"]);
+    at.run("flag disable ENV cart").ok();
     at.finish_rollout();
-    let staged = "cart: stopped, everybody → nobody (off); begins a staged rollout";
+    let staged = "; begins a staged rollout";
     at.run("history ENV --limit 1").says(&[staged]);
     let [.., begun, finished] = &messages(&at)[..] else { panic!("messages are missing") };
     assert!(begun.contains(staged), "{begun}");

@@ -258,7 +258,8 @@ fn stop_restores_each_byte_and_is_not_mistaken() {
     let before = live.run("get ENV");
     assert_eq!(live.json("flag list ENV --off")["total"], 0);
     live.run("flag disable ENV plain");
-    live.run("flag stop ENV plain empty ruled forced colour");
+    live.run("flag stop ENV plain empty ruled forced");
+    live.run("flag stop ENV colour --value on");
     for (name, value) in [("plain", json!(false)), ("forced", json!(false)), ("colour", json!("red"))] {
         assert_eq!(live.json(&format!("flag try ENV {name} a=1"))["published"]["value"], value, "{name}");
     }

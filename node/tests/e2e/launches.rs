@@ -85,7 +85,11 @@ fn ramp_and_judge(at: &Fixture, format: Format, generated: &Generated, random: &
     let switches =
         random.choice([None, None, Some(["disable", "enable"]), Some(["stop", "resume"])]).unwrap();
     if let Some([off, _]) = switches {
-        at.run(&format!("flag {off} ENV {id}")).ok();
+        let switched = at.run(&format!("flag {off} ENV {id}"));
+        match switched.stderr.split('`').nth(1).and_then(|offered| offered.strip_prefix("meridian ")) {
+            Some(with_value) if switched.code != 0 => at.run(&with_value.replace('\'', "")).ok(),
+            _ => switched.ok(),
+        };
     }
     let served = index(at, format);
     let percent = random.choice([0, 10, 50, 100]).unwrap();

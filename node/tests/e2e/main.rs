@@ -64,6 +64,7 @@ mod pins;
 mod publish_checks;
 mod queue;
 mod ramps;
+mod reconcile;
 mod recovery;
 mod reference;
 mod regions;
@@ -85,6 +86,7 @@ mod sign_in;
 mod staleness;
 mod statsig;
 mod statsig_clients;
+mod stop_rule;
 mod stops;
 mod stream_deadlines;
 #[path = "../support/mod.rs"]

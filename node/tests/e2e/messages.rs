@@ -58,7 +58,7 @@ fn message_holds_no_value() {
         at.admin.with_file("publish ENV FILE --format flagd", &json!({"flags": {"api": flag}})).ok();
     }
     at.run("flag create ENV staff --when email=secret-3").ok();
-    at.run("flag stop ENV api").ok();
+    at.run("flag stop ENV api --value key").ok();
     at.run("env create no-values/plain").ok();
     for secret in ["secret-4", "secret-5"] {
         at.admin

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, ManualCluster, OPERATOR_TOKEN, http_post_with, patient_client, until};
+use crate::support::{Fixture, ManualCluster, http_post_with, patient_client, until};
 
 const FLAGS: &str = r#"{"cart":true,"search":false,"limit":1}"#;
 
@@ -26,22 +26,19 @@ fn under(project: &str, options: &str) -> Fixture {
 }
 
 #[test]
-fn check_and_alert_leave_a_staged_stop_unless_the_check_asks_otherwise() {
+fn check_and_alert_leave_a_mitigation_unless_the_check_asks_otherwise() {
     let at = under("retreat-check", "--require errors");
-    at.run("flag stop ENV search --value true").ok();
-    at.admin
-        .start("rollout check ENV errors --run false")
-        .wait_says("no result, because version 2 only stops");
+    at.run("flag disable ENV cart").ok();
+    at.admin.start("rollout check ENV errors --run false").wait_says("no result, because version 2 only");
     assert!(alert(&at)["ignored"].as_str().unwrap().contains("meridian rollout abort"));
-    assert_eq!(at.served()["search"], true);
+    assert_eq!(at.served()["cart"], false);
 
-    let said = at.run("rollout check ENV errors --run false --abort-retreats");
-    assert!(said.code == 13 && said.stderr.contains("the kill switch ends with its rollout"), "{said:#?}");
-    assert_eq!(at.served()["search"], false);
+    assert_eq!(at.run("rollout check ENV errors --run false --abort-retreats").code, 13);
+    assert_eq!(at.served()["cart"], true);
 }
 
 #[test]
-fn guard_reverts_a_staged_stop_and_names_it() {
+fn guard_reverts_a_rollout_and_leaves_its_stop() {
     let at = Fixture::staged("retreat-guard", "json", FLAGS);
     let key = at.run("key create ENV").ok();
     let runtime = tokio::runtime::Runtime::new().unwrap();
@@ -49,26 +46,12 @@ fn guard_reverts_a_staged_stop_and_names_it() {
         patient_client(at.cluster.solo(), Some(key.trim())).subscribe("retreat-guard", "live").init().await
     });
     until("version 1 arrives", || config.status().version == 1);
+    at.run("flag enable ENV search").ok();
     at.run("flag stop ENV cart").ok();
-    until("the stop arrives", || config.status().version == 2);
-    config.reject("the old cart is gone");
-    until("the revert arrives", || config.status().version == 3);
-    at.says("rollout status ENV", 0, &["this ends the kill switch of entry/cart"]);
-}
-
-#[test]
-fn queued_stop_does_not_share_the_rollout_of_a_launch() {
-    let at = Fixture::staged("retreat-queue", "json", FLAGS);
-    at.cluster.publish(&at.environment, "json", FLAGS.replace('1', "2"), &[]).ok();
-    at.run("flag enable ENV search --queue").ok();
-    at.run("flag stop ENV cart --queue").ok();
-    at.finish_rollout();
-    until("the stop is released", || at.served()["cart"] == false);
-    assert!(alert(&at)["ignored"].is_string());
-    at.finish_rollout();
-    until("the launch is released", || at.served()["search"] == true);
-    assert_eq!(alert(&at)["rollout"]["state"], "aborted");
-    assert_eq!(at.served(), json!({"cart": false, "search": false, "limit": 2}));
+    until("the stop arrives", || config.status().version == 4);
+    config.reject("there is no search");
+    until("the revert arrives", || config.status().version == 5);
+    assert_eq!(at.served(), json!({"cart": false, "search": false, "limit": 1}));
 }
 
 #[test]
@@ -101,61 +84,11 @@ fn mirror_withdraws_a_launch_that_its_source_takes_back() {
 }
 
 #[test]
-fn policy_lets_only_a_stop_to_the_safe_value_skip_the_stages() {
-    let at = under("retreat-policy", "--switches stops");
-    assert_eq!(at.admin.json("rollout policy show retreat-policy")["policies"][0]["switches"], "stops");
-    let engineer = at.operator("retreat-engineer --role publisher --project retreat-policy --policy-only");
-    for line in ["flag stop ENV search --value true", "flag enable ENV search"] {
-        engineer.run(&format!("{line} --now --reason launch")).fails(6, &["--now takes a publisher"]);
-    }
-    engineer.run("flag stop ENV search --value true").ok();
-    engineer
-        .run("flag stop ENV search --value true")
-        .fails(4, &["safe value false", "is rolling out version 2"]);
-    engineer.run("flag stop ENV cart").says(&["stopped in all regions"]);
-    engineer.run("flag stop ENV cart --value false --now --reason incident").ok();
-    at.run("rollout abort ENV --reason launch").ok();
-    assert_eq!(at.served(), json!({"cart": false, "search": false, "limit": 1}));
-}
-
-#[test]
-fn repeated_stop_keeps_a_named_value_only_after_its_stages() {
-    let at = under("retreat-repeat", "--switches stops");
-    for has_passed in [false, true] {
-        at.run("flag stop ENV search --value true").ok();
-        if has_passed {
-            at.finish_rollout();
-        }
-        at.run("flag stop ENV search --now --reason incident").ok();
-        assert_eq!(at.served()["search"], has_passed);
-        if !has_passed {
-            at.finish_rollout();
-        }
-    }
-}
-
-#[test]
-fn engineer_learns_how_to_take_back_a_flag_that_the_rollout_adds() {
-    let at = under("retreat-added", "--switches stops");
-    let engineer = at.operator("retreat-newcomer --role publisher --project retreat-added --policy-only");
-    at.cluster.publish(&at.environment, "json", FLAGS.replace('{', r#"{"gift":true,"#), &[]).ok();
-    let told = ["only the running rollout has that flag", "meridian rollout abort"];
-    engineer.run("flag stop ENV gift").fails(4, &told);
-    engineer.run("flag stop ENV gift --now --reason incident").fails(6, &told);
-    engineer.run("rollout abort ENV --reason incident").ok();
-    assert_eq!(at.served()["gift"], Value::Null);
-}
-
-#[test]
-fn only_the_policys_choice_needs_state_version_7() {
+fn default_policy_is_set_below_state_version_7_and_stops_skip_its_stages() {
     let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "6")]);
-    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split(' ')));
+    let run = |line: &str| cluster.meridian(&line.split(' ').collect::<Vec<_>>());
     cluster.seed_release(FLAGS);
     run("rollout policy set default --bake 1h").ok();
-    run("rollout policy set default --switches stops").fails(1, &["needs state version 7"]);
     run("flag stop shop/live cart").ok();
-    let admin = cluster.nodes[0].listen.admin.to_string();
-    let bearer = format!("authorization: Bearer {}", OPERATOR_TOKEN);
-    let (_, answer) = http_post_with(&admin, "/rollout/shop/live?action=abort", &[&bearer], "{}").unwrap();
-    assert!(answer.contains("only stops flags"), "{answer}");
+    run("rollout abort shop/live --reason none").fails(1, &["no running rollout"]);
 }

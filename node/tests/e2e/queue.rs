@@ -98,27 +98,6 @@ fn abort_pauses_the_queue_and_resume_drops_untested_text() {
 }
 
 #[test]
-fn queued_stop_outlasts_the_abort_of_a_rollout_that_changes_its_flag() {
-    let team = Team::staged("queue-stop");
-    let flags = json!({"entry/cart": {"enabled": true, "max": 3}, "entry/added": {"enabled": true}});
-    team.ann.with_file("flag set ENV FILE", &flags).ok();
-    for _attempt in 0..2 {
-        let said = team
-            .bob
-            .run("flag stop ENV cart added --queue --request-id 0b6f1c52-7f0e-4c55-9d52-000000000094")
-            .ok();
-        assert!(!said.contains("stop/unguarded"), "{said}");
-    }
-    team.bob.run("flag enable ENV banner --queue").ok();
-    let aborted = team.ann.run("rollout abort ENV --reason bad");
-    assert!(aborted.stderr.contains("paused with 1 change (entry/banner on)"), "{aborted:?}");
-    until("the stop leaves the queue", || queue(&team).len() == 1);
-    assert_eq!(team.served()["cart"], json!({"enabled": false}));
-    let history = team.bob.json("history ENV").to_string();
-    assert!(history.contains("no flag is left for entry/added"), "{history}");
-}
-
-#[test]
 fn removed_change_ends_its_wait_with_13() {
     let team = rolling_out("queue-remove");
     let late = team.bob.run("flag disable ENV cart --queue --wait-for 1ms");

@@ -185,7 +185,6 @@ fn ramp_refuses_what_it_could_not_finish_or_stop() {
     at.run("flag ramp ENV cart 1,10").fails(2, &["need a check"]);
     for (token, why) in [
         ("ramp-reads --role reader", "needs a publisher"),
-        ("ramp-staged --role publisher --policy-only", "--switches stops"),
         ("ramp-brief --role publisher --expires 1h", "the token expires"),
     ] {
         at.operator(&format!("{token} --project ramp-refused"))

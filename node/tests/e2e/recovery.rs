@@ -49,8 +49,9 @@ fn recover_continues_from_longest_log() {
 
     cluster.nodes[0].start_ready();
     assert_eq!(cluster.nodes[0].meridian(&["get", "shop/live"]).ok(), "2");
-    let said = cluster.publish("3").ok();
-    assert!(said.contains("history/gap") && said.contains("key create shop/live --import -"), "{said}");
+    cluster.publish("3").fails(1, &["is locked"]);
+    cluster.meridian(&["reconcile", "--waive", "--yes"]).ok();
+    cluster.publish("3").ok();
 
     // The other survivor learns that it was removed, and joins as a new node.
     cluster.nodes[1].start();
@@ -88,6 +89,7 @@ fn working_majority_retires_for_a_recovered_voter_and_keeps_its_changes() {
             "{code}: {said}"
         );
     }
+    cluster.meridian(&["reconcile", "--waive", "--yes"]).ok();
     cluster.publish("2").ok();
     cluster.nodes[2].kill();
     let old = &cluster.nodes[0];
@@ -135,6 +137,7 @@ fn recovered_learner_retires_no_majority_but_is_reported_and_preferred() {
         );
         check.code == 10 && check.stdout.contains(&both) && check.stdout.contains("answered by node 2")
     });
+    recovered.meridian(&["reconcile", "--waive", "--yes"]).ok();
     until("a publish goes to the recovered node", || cluster.publish("2").stderr.contains("two histories"));
     recovered.wait_serves("2");
 

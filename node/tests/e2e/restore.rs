@@ -36,7 +36,7 @@ fn assert_private(path: &Path) {
 }
 
 #[test]
-fn publish_after_each_restore_reaches_clients_of_lost_versions() {
+fn waiver_after_each_restore_reaches_clients_of_lost_versions() {
     let mut cluster = ManualCluster::seeded(1, "1");
     cluster.publish("2").ok();
     let bearer =
@@ -55,19 +55,14 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
     let mut watch = cluster.spawn(&["watch", "shop/live", "--output", "json"]);
     assert_eq!(watch.json_line()["version"], held);
 
-    let configs = files.path().join("configs");
-    fs::create_dir_all(configs.join("shop")).unwrap();
-    fs::write(configs.join("shop/live.json"), "2").unwrap();
-    let configs = configs.to_str().unwrap();
-    // The second publish comes from git, and has the bytes that the restored cluster serves already.
-    for (lost, document) in [("90", "911"), ("911", "2")] {
+    for lost in ["90", "2"] {
         let of_edge = events(&edge, &bearer, held);
         let node = &mut cluster.nodes[0];
         node.kill();
         fs::remove_dir_all(&node.data_dir).unwrap();
         let said =
             meridian(&["restore", &backup, "--config", node.config.to_str().unwrap(), "--output", "json"]);
-        let next = said.json()["continuation"]["next_version"].as_u64().unwrap();
+        let next = said.json()["continuation"]["next_version"].as_u64().unwrap() + 1;
         node.start_ready();
         let (node, poll) = (&cluster.nodes[0], format!("{CONFIG}?since={held}"));
         assert_eq!([node, &edge].map(|it| get(it, &poll).0), [204; 2]);
@@ -85,20 +80,14 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
             http_get_with(&edge.listen.http.to_string(), CONFIG, &headers).unwrap().0 == 200
         });
         assert_eq!(get(&edge, CONFIG).1, lost);
-        let unpublished = "shop/live has not been published since the cluster was restored";
+        let unpublished = "shop/live is locked since the cluster was restored";
         cluster.meridian(&["status", "--check"]).says(&["RESTORED: ", unpublished]);
         assert!(cluster.meridian(&["doctor"]).stdout.contains(unpublished));
-        for line in [&["flag", "disable", "shop/live", "lost"][..], &["object", "get", "shop/live", "lost"]] {
-            let missed = cluster.meridian(line);
-            assert!(missed.stderr.contains("may have lost flags and kill switches"), "{missed:#?}");
-        }
+        let missed = cluster.meridian(&["object", "get", "shop/live", "lost"]);
+        assert!(missed.stderr.contains("may have lost flags and kill switches"), "{missed:#?}");
 
         let began = Instant::now();
-        let said =
-            if document == "2" { cluster.meridian(&["apply", configs]) } else { cluster.publish(document) }
-                .ok();
-        assert!(said.contains(&format!("versions continue at {next}")), "{said}");
-        assert!(said.contains("lifts any kill switch that was lost"), "{said}");
+        cluster.meridian(&["reconcile", "--waive", "--yes"]).says(&[&format!("unlocked at version {next}")]);
         assert!(!cluster.meridian(&["status"]).ok().contains(unpublished));
         for mut lines in [of_node, of_edge] {
             assert_eq!(lines.find(|line| line.starts_with("id:")), Some(format!("id: {next}")));
@@ -106,36 +95,14 @@ fn publish_after_each_restore_reaches_clients_of_lost_versions() {
         println!("from the start of the command to both streams: {:?}", began.elapsed());
         assert_eq!(watch.json_line()["version"], next);
         for source in [node, &edge] {
-            assert_eq!(get(source, &poll), (200, document.to_owned()));
+            assert_eq!(get(source, &poll), (200, "2".to_owned()));
         }
         // Caches keep a numbered version for a year, so a lost number must stay unused.
         let numbered = |version| get(node, &CONFIG.replace("config", &format!("versions/{version}"))).0;
         assert_eq!([2, 3, held, next].map(numbered), [200, 404, 404, 200]);
         held = next;
     }
-    cluster.meridian(&["plan", configs]).ok();
     [Path::new(&backup), &edge.data_dir, &cluster.nodes[0].data_dir].into_iter().for_each(assert_private);
-}
-
-#[test]
-fn kill_switch_after_restore_reaches_regions_that_rollout_has_not() {
-    let mut cluster = ManualCluster::seeded(1, r#"{"a":{"enabled":false}}"#);
-    let files = tempfile::tempdir().unwrap();
-    let backup = files.path().join("backup").to_str().unwrap().to_owned();
-    cluster.meridian(&["backup", &backup]).ok();
-    cluster.meridian(&["flag", "enable", "shop/live", "a"]).ok();
-    let node = &mut cluster.nodes[0];
-    node.kill();
-    fs::remove_dir_all(&node.data_dir).unwrap();
-    meridian(&["restore", &backup, "--config", node.config.to_str().unwrap()]).ok();
-    node.start_ready();
-    cluster.meridian(&["rollout", "policy", "set", "default", "--stages", "canary", "--force"]).ok();
-    cluster.publish(r#"{"a":{"enabled":false},"b":1}"#).ok();
-
-    // A client with the lost version 2 has the flag on, although no kept document has.
-    cluster.meridian(&["flag", "disable", "shop/live", "a", "--now", "--reason", "INC-1"]).ok();
-    let served = cluster.meridian(&["get", "shop/live", "--at-least-version", "3"]).ok();
-    assert_eq!(served.trim(), r#"{"a":{"enabled":false}}"#);
 }
 
 #[test]
@@ -165,8 +132,9 @@ fn backup_passes_through_pipe_and_replaces_only_regular_files() {
     }
     assert_eq!(fs::read_dir(&files).unwrap().count(), 0);
     empty.nodes[0].start_ready();
-    assert!(empty.publish("2").ok().contains("version 9000000000000"));
-    assert!(empty.meridian(&["rollback", "shop/live"]).ok().contains("back to 1, as version 9000000000001"));
+    empty.meridian(&["reconcile", "--waive", "--yes"]).says(&["version 9000000000001"]);
+    empty.publish("2").ok();
+    assert!(empty.meridian(&["rollback", "shop/live"]).ok().contains("as version 9000000000003"));
 
     let [pipe, link] = ["pipe", "link"].map(|name| files.path().join(name));
     mkfifoat(CWD, &pipe, Mode::RWXU).unwrap();

@@ -61,8 +61,14 @@ fn stop_and_resume_leave_the_same_bytes() {
     let nested = json!({"features": {"cart": {"enabled": true}}, "list": [{"id": "a.b", "enabled": false}]});
     for (project, format, document, flag, option) in [
         ("resume-text", "flagd", flagd("new", &Value::Null), "cart", "--value old"),
-        ("resume-disabled", "flagd", flagd("new", &json!({"state": "DISABLED"})), "cart", ""),
-        ("resume-forced", "flagd", flagd("new", &json!({"targeting": {"if": [true, "new"]}})), "cart", ""),
+        ("resume-disabled", "flagd", flagd("new", &json!({"state": "DISABLED"})), "cart", "--value new"),
+        (
+            "resume-forced",
+            "flagd",
+            flagd("new", &json!({"targeting": {"if": [true, "new"]}})),
+            "cart",
+            "--value new",
+        ),
         ("resume-feature", "unleash", unleash(true, 50), "cart", ""),
         ("resume-brake", "unleash", unleash(false, 50), "cart", "--value true"),
         ("resume-off", "unleash", unleash(false, 50), "cart", ""),
@@ -153,7 +159,9 @@ fn no_region_resumes_into_older_rules() {
     reader.run("status").says(&["it ends with the rollout of version"]);
     assert_eq!(staged.served(), unleash(true, 5));
     staged.run("rollout abort ENV --reason wrong").ok();
-    assert_eq!(staged.served(), unleash(false, 100));
+    let mut stopped = unleash(false, 100);
+    stopped["features"][0]["meridianStop"] = json!({});
+    assert_eq!(staged.served(), stopped);
     let review = staged.run(&format!("flag resume ENV cart {NOW} --dry-run"));
     review.says(&["undoes a pinned change", "`meridian flag stop "]);
 
@@ -165,48 +173,31 @@ fn no_region_resumes_into_older_rules() {
 }
 
 #[test]
-fn safe_value_is_chosen_or_called_a_guess() {
+fn safe_value_is_known_only_if_it_names_a_variant() {
     let staged = Fixture::staged("resume-guess", "flagd", &flagd("old", &Value::Null).to_string());
     publish(&staged, "flagd", &flagd("new", &Value::Null), NOW);
     let stop = format!("flag stop ENV cart {NOW}");
-    let said = staged.run(&stop).ok();
-    let first = said.lines().next().unwrap();
-    assert!(
-        first.contains("guessed the safe value \"new\"") && first.contains("--value old --now"),
-        "{said}"
-    );
-
-    let with_value = |value: &str| {
-        staged.run(&format!("flag resume ENV cart {NOW}")).ok();
-        publish(&staged, "flagd", &flagd("new", &json!({"meridianSafeValue": value})), NOW)
-    };
+    let with_value =
+        |value: &str| publish(&staged, "flagd", &flagd("new", &json!({"meridianSafeValue": value})), NOW);
     assert!(with_value("odl").contains("stop/safe-value"));
-    staged.run(&stop).says(&["stop/guessed", "gives \"new\""]);
+    staged.run(&stop).fails(1, &["--value old` gives"]);
     assert!(!with_value("old").contains("warning"));
-    let said = staged.run(&stop).ok();
-    assert!(said.contains("gives \"old\"") && !said.contains("guessed"), "{said}");
+    staged.run(&stop).says(&["gives \"old\""]);
 }
 
 #[test]
 fn stop_ends_an_experiment_and_names_what_it_leaves() {
     let staged = Fixture::staged("resume-groups", "statsig", &statsig().to_string());
     staged.run("flag list ENV").says(&["an experiment with 2 groups (30 %, 70 %)"]);
-    staged.run(&format!("flag stop ENV shop {NOW}")).says(&["stop/layer", "config/cart --now"]);
-    staged.run(&format!("flag stop ENV cart {NOW} --dry-run")).says(&["stop/stored-groups"]);
-    staged.run(&format!("flag stop ENV cart {NOW}")).says(&["stop/stored-groups"]);
+    staged
+        .run(&format!("flag stop ENV shop --value {{}} {NOW}"))
+        .says(&["stop/layer", "config/cart --value"]);
+    staged.run("flag stop ENV cart --value {} --dry-run").says(&["stop/stored-groups"]);
+    staged.run(&format!("flag stop ENV cart --value {{}} {NOW}")).says(&["stop/stored-groups"]);
     publish(&staged, "statsig", &statsig(), NOW);
     assert_eq!(staged.served()["dynamic_configs"]["cart"]["isActive"], false);
-    staged.run(&format!("flag stop ENV segment:blocked {NOW}")).says(&["objects/opens", "gate/search"]);
-}
-
-#[test]
-fn stop_that_spreads_a_staged_value_says_so_first() {
-    let staged = Fixture::staged("resume-spread", "flagd", &flagd("old", &Value::Null).to_string());
-    staged.run("flag stop ENV cart --value new").ok();
-    let said = staged.run(&format!("flag stop ENV cart {NOW}")).ok();
-    let first = said.lines().next().unwrap();
-    assert!(first.contains("has not passed its stages") && first.contains("--value old --now"), "{said}");
-    assert!(!staged.run(&format!("flag stop ENV cart {NOW}")).ok().contains("stop/guessed"));
+    staged.run("flag stop ENV segment:blocked").fails(1, &["false could turn another flag on"]);
+    staged.run("flag stop ENV segment:blocked --value false").says(&["objects/opens", "gate/search"]);
 }
 
 #[test]
@@ -216,7 +207,7 @@ fn rollback_that_gives_a_stop_another_item_names_the_way_back() {
     let staged = Fixture::staged("resume-moved", "json", &first.to_string());
     publish(&staged, "json", &json!({"l": [item(1, "b", true), item(2, "a", true)]}), NOW);
     staged.run(&format!("flag stop ENV l.a {NOW}")).ok();
-    staged.run("rollback ENV --to 1").says(&["stop/other-item", "entry/l.2 --value false --now"]);
+    staged.run("rollback ENV --to 1").says(&["stop/other-item", "entry/l.2 --value false`"]);
     staged.run(&format!("flag stop ENV entry/l.2 --value false {NOW}")).ok();
     staged.run("flag resume ENV entry/l.a").ok();
     assert_eq!(staged.served(), json!({"l": [item(1, "a", true), item(2, "b", false)]}));
@@ -258,16 +249,12 @@ fn git_names_a_stopped_launch_and_a_resume_follows_its_last_commit() {
     staged.run("apply DIR").ok();
     staged.run("flag resume ENV cart --dry-run").says(&["stop/still-off"]);
     commit(true);
-    staged.run("plan DIR").says(&["pin/kept", "INC-812"]);
+    staged.says("plan DIR", 2, &["pin/kept", "INC-812"]);
     staged.write("resume-git/live.unleash.json", unleash(true, 60));
     let plan = staged.run("plan DIR");
     assert!(plan.stdout.contains("(stopped whatever these lines say: feature/cart)"), "{plan:#?}");
     commit(true);
-    let applied = staged.run("apply DIR");
-    assert!(
-        applied.stderr.contains("pin/kept") && !applied.stderr.contains("as it should be"),
-        "{applied:#?}"
-    );
+    staged.run("apply DIR").says(&["pin/kept"]);
     staged.run("flag resume ENV cart").ok();
     assert_eq!(staged.served(), unleash(true, 50));
     staged.run("drift DIR").ok();

@@ -222,6 +222,7 @@ fn client_of_a_lost_release_follows_a_restored_cluster() {
     });
     assert_eq!(gate(&restored, "regulars"), false);
     assert!(restored["time"].as_u64() >= lost["time"].as_u64(), "an SDK ignores an older answer");
+    run(&cluster, "reconcile --waive --yes");
     run(&cluster, "flag stop shop/web billing");
     assert_eq!(gate(&post(node, &key, &[], &again(&restored)).1, "billing"), false);
 }

@@ -54,7 +54,13 @@ fn publish(staged: &Fixture, format: &str, document: &Value) -> String {
 fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
     for (project, format, document, option, value) in [
         ("stop-gate", "statsig", launched(&["cart", "other"]), "", json!(false)),
-        ("stop-number", "flagd", flagd(&json!({"on": 100, "off": 0}), &json!("on")), "", json!(0)),
+        (
+            "stop-number",
+            "flagd",
+            flagd(&json!({"on": 100, "off": 0}), &json!("on")),
+            " --value off",
+            json!(0),
+        ),
         (
             "stop-true",
             "flagd",
@@ -106,18 +112,17 @@ fn stub_stands_in_for_a_flag_that_a_document_lacks() {
 }
 
 #[test]
-fn stop_refuses_with_the_choices_and_says_what_it_cannot_force() {
+fn stop_refuses_with_the_choices() {
     let document =
         flagd(&json!({"small": 1, "off": 0, "large": 9}), &Value::Null).to_string().replace("off", "none");
     let staged = Fixture::staged("stop-choices", "flagd", &document);
     staged.run("flag stop ENV crat --now --reason test").fails(3, &["flag/cart, flag/other"]);
     staged.run(&format!("{STOP} --value tiny")).fails(1, &["large", "none", "small"]);
-    let said = staged.run(STOP).ok();
-    assert!(said.lines().next().unwrap().contains("NOT STOPPED") && !said.contains("is stopped"), "{said}");
+    staged.run(STOP).fails(1, &["nothing is stopped", "--value VALUE"]);
     staged.run(&format!("{STOP} --value 1")).says(&["all users get 1 (variant small)", "cart gives 1"]);
 
     let staged = Fixture::staged("stop-inverted", "unleash", &unleash("kill-switch").to_string());
-    staged.run(STOP).says(&["stop/inverted", "--value true"]);
+    staged.run(STOP).fails(1, &["stops something by being on", "--value true"]);
 }
 
 #[test]
@@ -125,7 +130,7 @@ fn no_write_of_its_author_undoes_a_stop() {
     let team = Team::new("stop-stays");
     team.ann.publish(0, 1, "").ok();
     team.ann.run("flag stop ENV cart").ok();
-    team.ann.run("rollback ENV").says(&["pin/kept", "stop-stays-ann", "meridian flag resume"]);
+    team.ann.run("rollback ENV --to 1").says(&["pin/kept", "stop-stays-ann", "meridian flag resume"]);
     assert_eq!(team.cart_and_price(), (false, 10), "the rollback takes back the release before the stop");
     let version = team.ann.json("history ENV --limit 1")["releases"][0]["version"].take();
     team.ann.publish(11, 1, &format!("--expect-version {version}")).says(&["pin/kept"]);
@@ -180,17 +185,11 @@ fn modes_keep_their_released_rules() {
 }
 
 #[test]
-fn staged_stop_ends_only_with_the_abort_of_its_own_rollout() {
+fn stop_outlasts_a_replaced_rollout_and_an_aborted_resume() {
     let team = Team::staged("stop-staged");
     let job = team.operator("stop-staged-job --role publisher --policy-only");
-    job.run("flag stop ENV cart").ok();
-    let said = team.ann.run("rollout abort ENV --reason wrong").ok();
-    assert!(said.starts_with("warning") && said.contains("stop/ended"), "{said}");
-    assert_eq!(team.cart_and_price(), (true, 10));
-
+    team.ann.publish(10, 2, "").ok();
     team.bob.run("flag stop ENV cart").ok();
-    job.run("rollout abort ENV --reason red").fails(6, &["stop-staged-bob"]);
-    job.run("rollback ENV").fails(6, &["stop-staged-bob"]);
     team.ann.publish(11, 1, "--replace").says(&["pin/kept"]);
     team.ann.run("rollout abort ENV --reason wrong").ok();
     assert_eq!(team.cart_and_price(), (false, 10));
@@ -277,14 +276,13 @@ fn stop_during_rollout(project: &str, old: &Side, new: &Side, way: Way, end: End
         }
     };
     let mut said = stop() + &stop();
-    assert!(way == Way::Queue || old.is_off(&at, head() - 1) && new.is_off(&at, head()), "{case}: {said}");
+    assert!(old.is_off(&at, head() - 1) && new.is_off(&at, head()), "{case}: {said}");
     match end {
         End::Done => at.finish_rollout(),
         End::Abort => said += &at.run("rollout abort ENV --reason test").ok(),
         End::OldFile => said += &old.publish(&at, "--now"),
     }
     assert!(!said.contains("stop/"), "{case}: {said}");
-    until("the queue is empty", || at.admin.json("queue list ENV")["queue"] == json!([]));
     let left = if end == End::Done { new } else { old };
     assert!(left.is_off(&at, head()), "{case}");
     assert_eq!(at.run("pin list ENV").ok().matches("stopped, gives false").count(), 1, "{case}");
@@ -311,7 +309,7 @@ fn stop_reaches_both_versions_of_a_rollout_that_changes_the_format_or_the_target
 }
 
 #[test]
-fn queued_stop_outlasts_a_rollout_that_switches_its_flag_off_or_removes_it() {
+fn stop_outlasts_a_rollout_that_switches_its_flag_off_or_removes_it() {
     let [.., old] = Side::of_each_format();
     for (project, document, end) in [
         ("stop-off-aborted", json!({"cart": false, "other": true}), End::Abort),
@@ -338,7 +336,8 @@ fn kill_switch_and_safe_value_follow_a_flag_into_another_format() {
 
     at.run("rollout abort ENV --reason test").ok();
     publish(&at, old.format, &at.served());
-    at.run("flag resume ENV cart --now --reason test").says(&["all users still get true"]);
+    at.run("flag resume ENV cart --now --reason test").ok();
+    assert_eq!(at.served()["flags"]["cart"], old.document["flags"]["cart"]);
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -60,13 +60,12 @@ fn before_stops(format: &str, document: &Value) -> ManualCluster {
 }
 
 #[test]
-fn inverted_stop_below_state_version_5_names_a_command_that_the_cluster_takes() {
+fn inverted_stop_below_state_version_5_is_refused_until_the_upgrade_is_finished() {
     let brake =
         json!({"name": "brake", "type": "kill-switch", "enabled": true, "strategies": [{"name": "default"}]});
     let cluster = before_stops("unleash", &json!({"version": 2, "features": [brake]}));
-    let said = run(&cluster, "flag stop shop/live brake --now --reason INC-1").says(&["stop/inverted"]);
-    assert!(!said.contains("--value"), "{said}");
-    run(&cluster, advised(&said, "flag enable")).ok();
+    let said = run(&cluster, "flag stop shop/live brake").fails(1, &["stops something by being on"]);
+    run(&cluster, advised(&said, "flag stop")).fails(1, &["meridian upgrade finish"]);
 }
 
 #[test]

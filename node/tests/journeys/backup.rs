@@ -37,6 +37,7 @@ fn backup_restores_unless_damaged_or_foreign() {
     empty.nodes[0].start_ready();
     assert_eq!(empty.meridian(&["get", "shop/live"]).ok(), "2");
     assert_eq!(empty.meridian(&["get", "shop/live", "--version", "1"]).ok(), "1");
+    empty.meridian(&["reconcile", "--waive", "--yes"]).ok();
     empty.publish("3").ok();
     let mut joined = empty.joiner(0, "r2", "learner", JOIN_TOKEN);
     joined.start_ready();

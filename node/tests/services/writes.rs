@@ -292,7 +292,7 @@ async fn queue_is_bounded_and_drops_the_changes_of_a_revoked_token() {
 }
 
 #[tokio::test]
-async fn stop_enters_a_queue_without_bytes_and_outlasts_a_kill_switch() {
+async fn stop_passes_a_full_queue_and_leaves_other_changes_in_it() {
     let node = Node::serving(ON).await;
     node.set_policy().await;
     node.write(OPERATOR, request(change("price", Change::Put("11".into())), |_| {})).await.unwrap();
@@ -314,9 +314,8 @@ async fn stop_enters_a_queue_without_bytes_and_outlasts_a_kill_switch() {
     let mut objects = Objects::default();
     objects.edits.push(stop);
     let answer = queue(What::Objects(objects)).await.unwrap();
-    assert!(rules(&answer).contains(&"queue/dropped"), "{answer:?}");
-    node.write(OPERATOR, kill_switch()).await.unwrap();
-    assert_eq!(node.environment().await.queue.pop().unwrap().ticket, answer.queued.unwrap().ticket);
+    assert_eq!((answer.kind(), answer.route()), (WriteKind::Stop, Route::Immediate));
+    assert_eq!(node.environment().await.queue.len(), count);
     node.stop().await;
 }
 

@@ -12,7 +12,7 @@ pub struct WriteRequest {
     pub request_id: ::prost::alloc::string::String,
     #[prost(message, optional, tag = "5")]
     pub options: ::core::option::Option<Options>,
-    #[prost(oneof = "write_request::What", tags = "10, 11, 12, 13, 14")]
+    #[prost(oneof = "write_request::What", tags = "10, 11, 12, 13, 14, 15")]
     pub what: ::core::option::Option<write_request::What>,
 }
 /// Nested message and enum types in `WriteRequest`.
@@ -30,7 +30,25 @@ pub mod write_request {
         Abort(super::Abort),
         #[prost(message, tag = "14")]
         List(super::ListChange),
+        /// Revision 5.
+        #[prost(message, tag = "15")]
+        Reconciliation(super::Reconciliation),
     }
+}
+/// Unlocks an environment after a restore or a recovery. It publishes the restored document again, and stops each flag that is
+/// off or stopped in `source`, but on in that document or missing from it. Needs an admin.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reconciliation {
+    /// What an edge or an agent still serves. An empty format stands for that of the environment.
+    #[prost(message, optional, tag = "1")]
+    pub source: ::core::option::Option<Document>,
+    /// The version of `source`. 0: not known.
+    #[prost(uint64, tag = "2")]
+    pub source_version: u64,
+    /// Instead of `source`: the operator accepts that lost stops are lifted.
+    #[prost(bool, tag = "3")]
+    pub waive: bool,
 }
 /// A whole document.
 #[non_exhaustive]
@@ -62,7 +80,8 @@ pub struct Objects {
 pub struct Edit {
     #[prost(string, tag = "1")]
     pub id: ::prost::alloc::string::String,
-    /// False stops the flag for all users, whatever default their application has. True switches it on.
+    /// False stops the flag for all users, whatever default their application has. A write with nothing but stops goes to all
+    /// regions at once, and any other write with a stop is refused unless it does. True switches the flag on.
     #[prost(bool, optional, tag = "5")]
     pub active: ::core::option::Option<bool>,
     /// Revision 2. For a stop without content: the variant, or the JSON, that all users get instead of the safe value.
@@ -190,7 +209,7 @@ pub mod options {
     #[non_exhaustive]
     #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
     pub enum Pace {
-        /// All regions at once. Needs `reason`.
+        /// All regions at once. Needs `reason`, unless the write only stops flags.
         #[prost(bool, tag = "6")]
         Now(bool),
         /// Another policy, for a document. A publisher needs `reason` if it asks less than the environment's.
@@ -369,12 +388,18 @@ pub struct WriteResponse {
     #[prost(string, tag = "23")]
     pub ignored: ::prost::alloc::string::String,
     /// For a rollback, and in MODE_DRY_RUN of a document that replaces another: as in `Consequence` for the first 20 changed
-    /// objects, then a count.
+    /// objects, then a count. For a reconciliation, the same for the first 1,000 objects in which the source still differs.
     #[prost(string, repeated, tag = "24")]
     pub descriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// ORIGIN_APPLY or ORIGIN_MIRROR if the environment follows the files of such a source.
     #[prost(enumeration = "Origin", tag = "25")]
     pub source: i32,
+    /// What the leader has taken the write for. Unspecified before revision 5.
+    #[prost(enumeration = "WriteKind", tag = "26")]
+    pub kind: i32,
+    /// The way that the leader has chosen. Unspecified before revision 5, for a mirror, and for a repeated request.
+    #[prost(enumeration = "Route", tag = "27")]
+    pub route: i32,
 }
 /// What the change of an object means for users. Only the first 100 changed objects have more than `change`.
 #[non_exhaustive]
@@ -659,6 +684,9 @@ pub struct ObjectAdditions {
     /// If the request names an entry of plain JSON: the ids of the first 200 flags inside it.
     #[prost(string, repeated, tag = "10")]
     pub nested: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// A stop of it is refused unless it names a value.
+    #[prost(bool, tag = "11")]
+    pub needs_stop_value: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -887,6 +915,9 @@ pub struct Environment {
     /// The number of releases that it keeps, if an admin has set that. 0: the default of 1,000.
     #[prost(uint32, tag = "21")]
     pub kept_releases: u32,
+    /// It refuses new versions after a restore or a recovery, until a `Reconciliation`.
+    #[prost(bool, tag = "22")]
+    pub locked: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1021,6 +1052,24 @@ pub struct FinishUpgradeResponse {
 pub struct DescribeClusterRequest {
     #[prost(uint32, tag = "1")]
     pub needs: u32,
+    /// Asks for `unstoppable`. An older node ignores this, so it leaves `needs` as it is.
+    #[prost(bool, tag = "2")]
+    pub count_unstoppable: bool,
+}
+/// The flags that cannot be stopped without a value.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Unstoppable {
+    #[prost(uint32, tag = "1")]
+    pub flag_count: u32,
+    #[prost(uint32, tag = "2")]
+    pub environment_count: u32,
+    /// The environment with the most, as `PROJECT/ENV`.
+    #[prost(string, tag = "3")]
+    pub most_in: ::prost::alloc::string::String,
+    /// The environments for which the node had no time.
+    #[prost(uint32, tag = "4")]
+    pub unchecked_environment_count: u32,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1046,6 +1095,8 @@ pub struct DescribeClusterResponse {
     pub unchecked_environment_count: ::core::option::Option<u32>,
     #[prost(message, optional, tag = "8")]
     pub traffic: ::core::option::Option<Traffic>,
+    #[prost(message, optional, tag = "9")]
+    pub unstoppable: ::core::option::Option<Unstoppable>,
 }
 /// The requests of the last 5 to 10 seconds, summed over members and edges.
 #[non_exhaustive]
@@ -1171,7 +1222,7 @@ pub struct PolicyAdditions {
     /// The names of up to 8 checks that each stage must pass after its bake time.
     #[prost(string, repeated, tag = "2")]
     pub required_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// A stop that gives the safe value of the settled document skips the stages. Revision 4, and state version 7.
+    /// Only a leader of 0.6.0 reads this, because stops now always skip the stages. Revision 4, and state version 7.
     #[prost(bool, tag = "3")]
     pub stops_now: bool,
 }
@@ -1907,6 +1958,94 @@ impl Origin {
             "ORIGIN_ABORT" => Some(Self::Abort),
             "ORIGIN_REVERT" => Some(Self::Revert),
             "ORIGIN_MIRROR" => Some(Self::Mirror),
+            _ => None,
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum WriteKind {
+    Unspecified = 0,
+    /// Nothing but stops.
+    Stop = 1,
+    /// Nothing but resumes.
+    Resume = 2,
+    /// Any other write that only sets switches.
+    Switch = 3,
+    Edit = 4,
+    Document = 5,
+    /// Also an abort.
+    Rollback = 6,
+    List = 7,
+    Reconciliation = 8,
+}
+impl WriteKind {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WRITE_KIND_UNSPECIFIED",
+            Self::Stop => "WRITE_KIND_STOP",
+            Self::Resume => "WRITE_KIND_RESUME",
+            Self::Switch => "WRITE_KIND_SWITCH",
+            Self::Edit => "WRITE_KIND_EDIT",
+            Self::Document => "WRITE_KIND_DOCUMENT",
+            Self::Rollback => "WRITE_KIND_ROLLBACK",
+            Self::List => "WRITE_KIND_LIST",
+            Self::Reconciliation => "WRITE_KIND_RECONCILIATION",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WRITE_KIND_UNSPECIFIED" => Some(Self::Unspecified),
+            "WRITE_KIND_STOP" => Some(Self::Stop),
+            "WRITE_KIND_RESUME" => Some(Self::Resume),
+            "WRITE_KIND_SWITCH" => Some(Self::Switch),
+            "WRITE_KIND_EDIT" => Some(Self::Edit),
+            "WRITE_KIND_DOCUMENT" => Some(Self::Document),
+            "WRITE_KIND_ROLLBACK" => Some(Self::Rollback),
+            "WRITE_KIND_LIST" => Some(Self::List),
+            "WRITE_KIND_RECONCILIATION" => Some(Self::Reconciliation),
+            _ => None,
+        }
+    }
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Route {
+    Unspecified = 0,
+    /// All regions at once.
+    Immediate = 1,
+    /// Through the stages of a rollout policy.
+    Staged = 2,
+    /// After the running rollout.
+    Queued = 3,
+}
+impl Route {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ROUTE_UNSPECIFIED",
+            Self::Immediate => "ROUTE_IMMEDIATE",
+            Self::Staged => "ROUTE_STAGED",
+            Self::Queued => "ROUTE_QUEUED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ROUTE_UNSPECIFIED" => Some(Self::Unspecified),
+            "ROUTE_IMMEDIATE" => Some(Self::Immediate),
+            "ROUTE_STAGED" => Some(Self::Staged),
+            "ROUTE_QUEUED" => Some(Self::Queued),
             _ => None,
         }
     }
@@ -2658,7 +2797,7 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call refuses to replace a policy which has any.
+        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call keeps the additions which a policy has, and warns.
         pub async fn set_policy(
             &mut self,
             request: impl tonic::IntoRequest<super::SetPolicyRequest>,
@@ -3200,7 +3339,7 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
-        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call refuses to replace a policy which has any.
+        /// `meridian.admin.v1.SetRolloutPolicy` with the additions. That call keeps the additions which a policy has, and warns.
         async fn set_policy(
             &self,
             request: tonic::Request<super::SetPolicyRequest>,

@@ -9,6 +9,9 @@ use crate::ids::Version;
 use crate::pin::Pin;
 use crate::published::Publication;
 
+/// A release records this many stops and resumes, which is as many as an answer describes.
+pub const MAX_ACTIONS: usize = 20;
+
 /// Travels beside a mutation from state version 4 on. A retry may have other facts than its first attempt.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Facts {

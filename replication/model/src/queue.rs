@@ -117,6 +117,7 @@ impl ObjectChange {
 }
 
 impl QueuedChange {
+    /// Only a leader of 0.6.0 queues such a change.
     pub fn only_stops(&self) -> bool {
         self.objects.iter().all(|object| object.change.is_stop())
     }

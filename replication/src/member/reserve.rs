@@ -39,7 +39,7 @@ pub(crate) fn is_growth(mutation: &Mutation, facts: Option<&Facts>) -> bool {
         Mutation::Publish { pace, .. } => facts.is_some_and(|facts| !is_switch(pace, facts)),
         // An incident may need a few ids on a block list.
         Mutation::ChangeIdList { change, .. } => change.added.iter().nth(MAX_SMALL_IDS).is_some(),
-        Mutation::Amend { amendment: Amendment::Enqueue(change), .. } => !change.only_stops(),
+        Mutation::Amend { amendment: Amendment::Enqueue(_), .. } => true,
         Mutation::CreateProject { .. } | Mutation::CreateEnvironment { .. } => true,
         _ => false,
     }

@@ -77,8 +77,8 @@ pub struct View {
     pub(crate) served: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
     /// The heads of the running rollouts that have a canary stage. Empty on an edge, which lacks their documents.
     pub(crate) canary: HashTrieMapSync<EnvironmentRef, Arc<Served>, RandomState>,
-    /// The running rollouts that have reached this node's region before some others. Empty on an edge.
-    pub(crate) held_back: HashTrieMapSync<EnvironmentRef, HeldBack, RandomState>,
+    /// The running rollouts in which other regions serve another release than this node's. Empty on an edge.
+    pub(crate) other_regions: HashTrieMapSync<EnvironmentRef, OtherRegions, RandomState>,
     /// Empty on an edge.
     pub(crate) standby: Standby,
     /// Index of the last tick, and the tally of the whole state after it.
@@ -87,9 +87,9 @@ pub struct View {
     pub(crate) next_expiry_ms: Option<u64>,
 }
 
-/// What clients get that have failed over from a region which a rollout has not reached yet.
+/// What clients get that have failed over from a region on the other side of a rollout.
 #[derive(Clone, Debug)]
-pub(crate) struct HeldBack {
+pub(crate) struct OtherRegions {
     pub(crate) regions: BTreeSet<Name>,
     /// The release that those regions serve. It has the stops that were made during the rollout.
     pub(crate) served: Arc<Served>,
@@ -131,21 +131,21 @@ impl View {
     }
 
     /// Like [`Self::served`], for a client with a key of this kind. `home` is the region that the client runs in, if it
-    /// has named one. It can only delay a version, so a client gains nothing by naming an earlier stage.
+    /// has named one. Naming an earlier stage gains it nothing that its key cannot read from that region's nodes.
     pub fn served_to(&self, at: &EnvironmentRef, kind: KeyKind, home: Option<&Name>) -> Option<&Arc<Served>> {
         let special = match kind {
             KeyKind::Canary => self.canary.get(at),
             KeyKind::Service | KeyKind::Job | KeyKind::Public => {
-                home.and_then(|home| self.held_back(at, home))
+                home.and_then(|home| self.of_other_region(at, home))
             }
         };
         special.or_else(|| self.served(at))
     }
 
-    /// Returns the older release that clients from `home` get, while a rollout has reached this node but not their region.
-    pub fn held_back(&self, at: &EnvironmentRef, home: &Name) -> Option<&Arc<Served>> {
-        let held_back = self.held_back.get(at).filter(|held_back| held_back.regions.contains(home))?;
-        (!planted("visitors-get-new-version")).then_some(&held_back.served)
+    /// Returns the release that clients from `home` get, while a rollout has reached only one of their region and this one.
+    pub fn of_other_region(&self, at: &EnvironmentRef, home: &Name) -> Option<&Arc<Served>> {
+        let others = self.other_regions.get(at).filter(|others| others.regions.contains(home))?;
+        (!planted("visitors-get-new-version")).then_some(&others.served)
     }
 
     /// Returns the keys of the rows that edges receive and that differ between the views.

@@ -20,7 +20,7 @@ use super::documents::missing;
 use super::publisher::{Changes, Publisher};
 use super::store::{Capture, Store};
 use crate::platform::block_in_place;
-use crate::reads::catalog::{HeldBack, Served, View};
+use crate::reads::catalog::{OtherRegions, Served, View};
 use crate::storage::Error;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::trace::{Cause, Step};
@@ -98,6 +98,10 @@ impl StateMachine {
             EntryPayload::Normal(command) => Step::of_command("apply", &command.0),
             EntryPayload::Blank | EntryPayload::Membership(_) => None,
         };
+        if matches!(entry.payload, EntryPayload::Membership(_)) {
+            // A member may bring a region, whose clients get another version of a rollout.
+            batch.touched.extend(self.applied.state.directory().running_rollouts().map(|(at, _)| at.clone()));
+        }
         let committed = step.as_ref().map(|_| SystemTime::now());
         let mut is_tick = false;
         let result = self.applied.apply(entry, |command| {
@@ -134,7 +138,7 @@ impl StateMachine {
                 self.view.served.remove_mut(at);
                 // One batch may end a rollout and delete its environment.
                 self.view.canary.remove_mut(at);
-                self.view.held_back.remove_mut(at);
+                self.view.other_regions.remove_mut(at);
                 self.view.standby.set(at, Vec::new());
                 continue;
             };
@@ -172,10 +176,11 @@ impl StateMachine {
                 }
             }
             match for_other_regions(&self.applied, at, self.publisher.catalog().region()) {
-                None => drop(self.view.held_back.remove_mut(at)),
-                Some((regions, older)) => {
-                    let served = keep_or_serve(self.view.held_back.get(at).map(|kept| &kept.served), older)?;
-                    self.view.held_back.insert_mut(at.clone(), HeldBack { regions, served });
+                None => drop(self.view.other_regions.remove_mut(at)),
+                Some((regions, theirs)) => {
+                    let served =
+                        keep_or_serve(self.view.other_regions.get(at).map(|kept| &kept.served), theirs)?;
+                    self.view.other_regions.insert_mut(at.clone(), OtherRegions { regions, served });
                 }
             }
             self.view.standby.set(at, standby);
@@ -227,8 +232,8 @@ fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View,
         if let Some(head) = for_canaries(directory, at) {
             view.canary.insert_mut(at.clone(), serve(head)?);
         }
-        if let Some((regions, older)) = for_other_regions(applied, at, region) {
-            view.held_back.insert_mut(at.clone(), HeldBack { regions, served: serve(older)? });
+        if let Some((regions, theirs)) = for_other_regions(applied, at, region) {
+            view.other_regions.insert_mut(at.clone(), OtherRegions { regions, served: serve(theirs)? });
         }
         let standby = rolled_out(directory, at).map(|release| load(store, release));
         view.standby.set(at, standby.collect::<Result<_, _>>()?);
@@ -242,7 +247,7 @@ fn for_canaries<'a>(directory: &'a Directory, at: &EnvironmentRef) -> Option<&'a
     directory.release(at, running.newest)
 }
 
-/// The regions that a running rollout has yet to reach, and the release that they serve. `None` until it has reached `own`.
+/// The regions that serve the other release of a running rollout than `own`, and that release.
 ///
 /// Only the regions of members and of the policy count. Any other name may be a typo, which should not delay a client.
 fn for_other_regions<'a>(
@@ -251,11 +256,12 @@ fn for_other_regions<'a>(
     own: &Name,
 ) -> Option<(BTreeSet<Name>, &'a Arc<Release>)> {
     let directory = applied.state.directory();
-    let running = directory.running_rollout(at).filter(|running| running.has_reached(own))?;
+    let running = directory.running_rollout(at)?;
+    let is_ahead = running.has_reached(own);
     let of_members = applied.membership.nodes().filter_map(|(_, member)| member.region.parse().ok());
     let known = running.policy.stages.iter().flatten().cloned().chain(of_members);
-    let regions = known.filter(|region| !running.has_reached(region)).collect();
-    Some((regions, directory.release(at, running.from)?))
+    let regions = known.filter(|region| running.has_reached(region) != is_ahead).collect();
+    Some((regions, directory.release(at, if is_ahead { running.from } else { running.newest })?))
 }
 
 /// The two releases of a running rollout.

@@ -295,7 +295,7 @@ async fn restored_backup_starts_a_cluster() {
     cluster.publish(&at, "3").await;
     cluster.served(1, &at, "3").await;
     let view = cluster.up[&1].catalog().view();
-    assert_eq!(view.directory.environment(&at).unwrap().head, view.directory.version_floor());
+    assert_eq!(view.directory.environment(&at).unwrap().head, view.directory.version_floor() + 1);
     let old = view.directory.release(&at, 1).unwrap().clone();
     let document = cluster.up[&1].document(&old).await.unwrap().unwrap();
     assert_eq!(document.open().unwrap(), "1");

@@ -259,6 +259,7 @@ def lost_majority_is_recovered_by_the_runbook() -> None:
     survivor.shell(f"{recover} {phrase[0]}; systemctl start meridian")
     voters.update({slot: cloud.launch_voter(f"{EAST}-{slot}") for slot in [2, 3]})
     wait_for_voters(3)
+    meridian("reconcile --waive --yes")
     publish_reaches_all("recovered")
 
 
@@ -270,6 +271,7 @@ def backup_is_restored_by_the_runbook() -> None:
         voter.shell("systemctl start meridian")
     wait_for_voters(3)
     serves(voters[3], "before the loss")
+    meridian("reconcile --waive --yes")
     publish_reaches_all("restored")
 
 

@@ -1,8 +1,7 @@
 //! The result of a change of objects.
 
-use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin_v2::write_request::What;
-use meridian_proto::admin_v2::{Consequence, Edit, Effect, Mode, Objects, WriteRequest, WriteResponse};
+use meridian_proto::admin_v2::{Consequence, Edit, Effect, Mode, WriteKind, WriteRequest, WriteResponse};
 use meridian_proto::{admin, config, rule};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -102,6 +101,11 @@ impl ChangedObjects {
         } else {
             None
         };
+        let is_stop = match response.kind() {
+            // A leader of 0.6.0 does not say.
+            WriteKind::Unspecified => only_stops(request),
+            kind => kind == WriteKind::Stop,
+        };
         let newest = config::Release { version: response.newest_version, ..Default::default() };
         let schedule = response.schedule.unwrap_or_default();
         let mut consequences = response.consequences.into_iter();
@@ -128,7 +132,7 @@ impl ChangedObjects {
             blocks_for_ms: schedule.blocks_for_ms,
             rollout: schedule.text,
             pins: response.pins.into_iter().map(MetPin::from).collect(),
-            is_stop: matches!(&request.what, Some(What::Objects(objects)) if is_stop(objects)),
+            is_stop,
             stops: response.stops.into_iter().map(|pin| Stop { id: pin.id, gives: pin.gives }).collect(),
             queued,
             freshness: response.freshness.map(Freshness::from),
@@ -155,8 +159,9 @@ fn unconfirmed_stop() -> FindingView {
     })
 }
 
-fn is_stop(objects: &Objects) -> bool {
-    let first_change = objects.changes.first().and_then(|first| first.change.as_ref());
-    !matches!(first_change, Some(Change::Enabled(_)))
-        && matches!(objects.edits.first(), Some(Edit { content: None, active: Some(false), .. }))
+/// Whether a request consists of nothing but stops.
+pub fn only_stops(request: &WriteRequest) -> bool {
+    let Some(What::Objects(objects)) = &request.what else { return false };
+    objects.changes.is_empty()
+        && objects.edits.iter().all(|edit| matches!(edit, Edit { content: None, active: Some(false), .. }))
 }

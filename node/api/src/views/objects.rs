@@ -31,6 +31,7 @@ pub struct Additions {
     pub reach: Option<String>,
     pub description: String,
     pub stopped: bool,
+    pub needs_stop_value: bool,
     /// Why nodes cannot evaluate it.
     pub fault: Option<String>,
     pub last_change: Option<Entry>,
@@ -59,6 +60,7 @@ impl Object {
             reach: Some(additions.reach).filter(|reach| !reach.is_empty()),
             description: additions.description,
             stopped: additions.stopped,
+            needs_stop_value: additions.needs_stop_value,
             fault: Some(additions.fault).filter(|fault| !fault.is_empty()),
             last_change: additions.last_change.map(Entry::from),
             pins: pins.iter().filter(|pin| pin.id == object.id).cloned().collect(),

@@ -326,6 +326,14 @@ calls! {
     fn describe_cluster() -> DescribeClusterResponse =
         read admin_v2.describe_cluster(DescribeClusterRequest::default());
 
+    /// Like [`Client::describe_cluster`], and counts the flags that cannot be stopped without a value.
+    fn describe_cluster_with_flags() -> DescribeClusterResponse =
+        read admin_v2.describe_cluster({
+            let mut message = DescribeClusterRequest::default();
+            message.count_unstoppable = true;
+            message
+        });
+
     /// Raises the cluster's state version. Older programs cannot run the cluster afterwards. It is refused as
     /// `upgrade-needed` while a node is older.
     fn finish_upgrade() -> FinishUpgradeResponse =

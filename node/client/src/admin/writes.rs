@@ -33,7 +33,8 @@ impl Client {
     /// ```
     pub fn write(&self, mut message: WriteRequest) -> Answer<'_, WriteResponse> {
         Box::pin(async move {
-            message.needs = message.needs.max(NEEDS);
+            let needs = if matches!(message.what, Some(What::Reconciliation(_))) { 5 } else { NEEDS };
+            message.needs = message.needs.max(needs);
             let id = request_id(&mut message.request_id);
             let is_dry_run = is_dry_run(&message);
             if matches!(message.what, Some(What::Objects(_))) {

@@ -16,7 +16,7 @@ import { stopChoice } from "./safe-value.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Child} from "./html.js" */
-/** @import {Changed, Finding, Listing, Outcome, Page, Queued, Refusal, Rollout} from "./types.js" */
+/** @import {Changed, Finding, Listing, Model, Outcome, Page, Queued, Refusal, Rollout} from "./types.js" */
 
 /**
  * Changes that are published apart from the draft.
@@ -83,7 +83,7 @@ class Review {
     this.title = (this.sent ?? plan)?.title ?? "Review your changes";
 
     this.report = h("div", { class: "report stack" });
-    // A stop must not wait unnoticed behind a rollout, or go in stages.
+    // A leader of 0.6.0 stages a stop without this.
     const urgent = { checked: this.changes.every(isStop), onchange: () => this.check() };
     this.nowField = checkbox(
       ["All regions now", h("small", {}, "For emergencies: it skips the stages and the queue, and needs a reason.")],
@@ -268,14 +268,33 @@ class Review {
     announce(freshness.stale ? this.page.watch.doubt : `Checked. ${timing(outcome)}`);
   }
 
-  /** Absent unless the change stops a flag that has more values than on and off.
+  /** Absent unless the change stops a flag that is not an ordinary boolean.
    * @type {(changed: Changed, change: Change, outcome: Outcome) => Child} */
   valueChoice({ id, rules: model }, change, { warnings }) {
+    if (!isStop(change) || !model || (model.value_type === "boolean" && change.value === undefined)) return null;
+    // A leader of 0.6.0 guesses the value, and warns of that.
+    const isNeeded = warnings.some(({ rule, path }) => ["stop/guessed", "stop/unforced"].includes(rule) && path === id);
+    return this.valueField(model, change, isNeeded);
+  }
+
+  /** @type {(model: Model, change: Change, isNeeded: boolean) => Child} */
+  valueField(model, change, isNeeded) {
     const { session, watch } = this.page;
     const abilities = session.formats.find(({ name }) => name === watch.news.format)?.form;
-    if (!isStop(change) || !model || model.value_type === "boolean" || !abilities) return null;
-    const isGuess = warnings.some(({ rule, path }) => ["stop/guessed", "stop/unforced"].includes(rule) && path === id);
-    return stopChoice({ model, abilities, change, isGuess }, (value) => this.replace(change, { ...change, value: value || undefined }));
+    const choose = (/** @type {string} */ value) => this.replace(change, { ...change, value: value || undefined });
+    return abilities && stopChoice({ model, abilities, change, isNeeded }, choose);
+  }
+
+  /** A flag whose rules the page cannot show gets the node's commands instead of a field.
+   * @param {Refusal} error */
+  async askForValues({ message, findings = [] }) {
+    const cards = this.changes.map(async (change) => {
+      const own = findings.filter(({ path }) => path === change.id);
+      const found = own.length > 0 && isStop(change) ? await this.environment.find(change.id).catch(() => null) : null;
+      const field = found?.object?.rules && this.valueField(found.object.rules, change, true);
+      return card(change.name, [tag(action(change))], this.discardButton(change), field || findingsOf(own));
+    });
+    this.show([refusal(sentence(message)), h("ul", { class: "stack" }, await Promise.all(cards))]);
   }
 
   /** Absent unless the running rollout changes one of these objects too.
@@ -354,8 +373,10 @@ class Review {
 
   /** The node's messages name options of commands, so the page words the common refusals itself.
    * @type {(error: Refusal, isCheck: boolean) => void} */
-  showRefusal({ message, fact = message, remedies = [], reason: cause, findings = [], status = 500 }, isCheck) {
+  showRefusal(error, isCheck) {
+    const { message, fact = message, remedies = [], reason: cause, findings = [], status = 500 } = error;
     if (remedies.includes("abort")) return this.showUndo();
+    if (findings.some(({ rule }) => rule === "stop/value-needed")) return void this.askForValues(error);
     /** @type {(fields: object) => HTMLElement} */
     const goOn = (fields) =>
       button("Continue anyway", () => {
@@ -372,6 +393,9 @@ class Review {
     else if (!isCheck && status === 503) text = `Try again, or use the console of another node. This one says: ${message}.`;
     else if (cause === "rollout-running") {
       text = `${sentence(fact)} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
+    } else if (remedies.includes("now")) {
+      text = `${sentence(fact)} Publish it separately, or choose “All regions now”.`;
+      this.nowField.hidden = false;
     } else if (remedies.includes("again")) {
       text = cause === "reverted-before" ? "The same change was rolled out before, and rolled back." : sentence(fact);
       way = goOn({ again: true });

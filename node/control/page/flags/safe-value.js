@@ -1,4 +1,4 @@
-// Asks which value a stop gives, for a flag that has more values than on and off.
+// Asks which value a stop gives, for a flag that is not an ordinary boolean.
 
 import { h, select } from "./html.js";
 
@@ -19,17 +19,20 @@ function label({ name, value }, hasNames) {
 }
 
 /**
- * The field of a review. The browser refuses to submit the form while the node would guess.
- * @param {{model: Model, abilities: Abilities, change: Change, isGuess: boolean}} stop
+ * The field of a review. `isNeeded` says that the flag has no known safe value.
+ * @param {{model: Model, abilities: Abilities, change: Change, isNeeded: boolean}} stop
  * @param {(value: string) => void} choose
  */
-export function stopChoice({ model, abilities, change, isGuess }, choose) {
+export function stopChoice({ model, abilities, change, isNeeded }, choose) {
   const hasNames = abilities.names_variants;
-  const options = model.variants.map((variant) => ({ value: hasNames ? variant.name : variant.value, label: label(variant, hasNames) }));
-  if (!isGuess && change.value === undefined) options.unshift({ value: "", label: "Its safe value" });
-  const control = select(options, change.value ?? "", choose, { required: isGuess, form: "decision", "data-key": `value ${change.id}` });
+  const options =
+    model.value_type === "boolean"
+      ? ["true", "false"].map((value) => ({ value, label: value }))
+      : model.variants.map((variant) => ({ value: hasNames ? variant.name : variant.value, label: label(variant, hasNames) }));
+  if (!isNeeded && change.value === undefined) options.unshift({ value: "", label: "Its safe value" });
+  const control = select(options, change.value ?? "", choose, { required: isNeeded, form: "decision", "data-key": `value ${change.id}` });
   const hint =
-    isGuess && h("small", { class: "odd" }, "This flag has no safe value. Its default may be the value that causes the incident.");
+    isNeeded && h("small", { class: "odd" }, "This flag has no safe value. Its default may be the value that causes the incident.");
   return h("div", {}, h("label", { class: "field" }, "All users get", control), hint);
 }
 

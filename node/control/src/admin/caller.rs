@@ -26,7 +26,7 @@ use super::permission::{AdminRequest, Permission};
 use super::throttle::{Call, UnderWay};
 use super::{Admin, Shared};
 use crate::status;
-use crate::writes::{Author, Sender, check_working_leader};
+use crate::writes::{Author, Sender, Writes, check_working_leader};
 
 /// Applies without `grpc-timeout`, and covers several elections.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -144,6 +144,10 @@ impl Caller {
 
     pub(crate) fn access(&self) -> &Arc<Access> {
         &self.shared.access
+    }
+
+    pub(crate) fn writes(&self) -> &Writes {
+        &self.shared.writes
     }
 
     pub(crate) fn handle(&self) -> &Handle {

@@ -164,7 +164,8 @@ table! {
     PublishRequest => |request| Environment(if request.validate_only { Reader } else { Publisher }, &request.project, &request.environment);
     WriteRequest => |request| {
         let is_dry_run = request.options.as_ref().is_some_and(|options| options.mode() != admin_v2::Mode::Unspecified);
-        Environment(if is_dry_run { Reader } else { Publisher }, &request.project, &request.environment)
+        let writer = if matches!(request.what, Some(admin_v2::write_request::What::Reconciliation(_))) { Admin } else { Publisher };
+        Environment(if is_dry_run { Reader } else { writer }, &request.project, &request.environment)
     };
     HistoryRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);

@@ -21,6 +21,7 @@ mod objects;
 mod projects;
 pub(super) mod tokens;
 mod try_user;
+mod unstoppable;
 mod wire;
 mod write;
 

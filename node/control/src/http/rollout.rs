@@ -41,15 +41,17 @@ struct Step {
 async fn change(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, mut query, body } = call;
     let webhook = Webhook::of(&mut query)?;
-    query.finish("action, and reason and version with it; action=stop has id instead of version")?;
+    query
+        .finish("action, and reason and version with it; action=stop has id and value instead of version")?;
     let is_webhook = webhook.is_some();
     let Step { action, reason, version, stage, request_id } = match webhook {
         None => gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice::<Step>(bytes)).await?,
         Some(Webhook { brake, reason }) => match (brake, Alert::read(body, reason).await) {
             (_, Err(why)) => return gateway::respond(move || json!({ "ignored": why })).await,
-            (Brake::Stop { id }, Ok(alert)) => {
+            (Brake::Stop { id, value }, Ok(alert)) => {
                 let answer =
-                    Box::pin(stop::stop(&session, stop::Flag { project, environment, id }, alert)).await?;
+                    Box::pin(stop::stop(&session, stop::Flag { project, environment, id, value }, alert))
+                        .await?;
                 return gateway::respond(move || answer).await;
             }
             (Brake::Rollout { action, version }, Ok(Alert { reason, .. })) => {
@@ -115,6 +117,7 @@ enum Brake {
     },
     Stop {
         id: String,
+        value: Option<String>,
     },
 }
 
@@ -128,6 +131,7 @@ impl Webhook {
                 Brake::Stop {
                     id: id
                         .ok_or_else(|| Status::invalid_argument("action=stop needs a flag: add id=NAME"))?,
+                    value: query.text("value"),
                 }
             }
             _ => {

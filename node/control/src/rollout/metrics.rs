@@ -32,6 +32,7 @@ pub struct Metrics {
     ended: Family<Labels, Counter>,
     bypassed: Counter,
     interventions: Family<[(&'static str, &'static str); 1], Counter>,
+    refused_stops: Counter,
     pub(super) rejecting_clients: Gauge,
     mirror_behind: Gauge,
     mirror_paused: Gauge,
@@ -61,6 +62,8 @@ impl Metrics {
         registry.register("bypassed", help, metrics.bypassed.clone());
         let help = "Stops and aborts by checks, ramps and alerts, which this node has made as the leader";
         registry.register("interventions", help, metrics.interventions.clone());
+        let help = "Webhooks of alerts that this node has received, and whose stop was refused";
+        registry.register("refused_stops", help, metrics.refused_stops.clone());
         metrics.take_interventions(&Interventions::default());
         metrics
     }
@@ -85,7 +88,8 @@ impl Metrics {
         }
     }
 
-    pub(super) fn take_interventions(&self, Interventions { stops, aborts }: &Interventions) {
+    pub(super) fn take_interventions(&self, Interventions { stops, aborts, refused_stops }: &Interventions) {
+        self.refused_stops.inc_by(refused_stops.swap(0, Ordering::Relaxed));
         for (action, count) in [("stop", stops), ("abort", aborts)] {
             self.interventions.get_or_create(&[("action", action)]).inc_by(count.swap(0, Ordering::Relaxed));
         }

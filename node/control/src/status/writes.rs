@@ -80,11 +80,20 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         }
         Conflict::AheadOfQueue { .. } => reason::OBJECT_CONFLICT,
         Conflict::TakenBack { .. } => reason::REVERTED_BEFORE,
-        Conflict::JustTakenBack { .. } => reason::ROLLOUT_MOVED,
+        Conflict::JustTakenBack { .. } | Conflict::StopIsNewer { .. } => reason::ROLLOUT_MOVED,
         Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,
         Conflict::NoRollout(_) => reason::NO_ROLLOUT,
         Conflict::PinsOff | Conflict::StopValueOff(_) | Conflict::ResumeOff { .. } => reason::UPGRADE_NEEDED,
-        Conflict::NoPayloads => reason::TOO_MANY_OBJECTS,
+        Conflict::NoPayloads | Conflict::TooManyStops(_) | Conflict::TooManyFlags => reason::TOO_MANY_OBJECTS,
+        Conflict::NeedsValue { ways, .. } => {
+            return with_findings(Code::FailedPrecondition, reason::NO_SWITCH, text, &ways);
+        }
+        Conflict::StopHasNoEffect { .. } | Conflict::StopAmongChanges { .. } => reason::NO_SWITCH,
+        Conflict::Locked(_) => {
+            let locked = Finding::error(rule::RESTORE_LOCKED, text.clone()).at("");
+            return with_findings(Code::FailedPrecondition, reason::IN_USE, text, &[locked]);
+        }
+        Conflict::UnusableSource { .. } | Conflict::EndedStop { .. } => reason::INVALID_DOCUMENT,
     };
     because(Code::FailedPrecondition, reason, text)
 }

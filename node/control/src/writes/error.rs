@@ -3,6 +3,8 @@
 use meridian_flags::findings::Finding;
 use meridian_flags::objects::{Id, ObjectError, REST};
 use meridian_flags::pins::PinHit;
+use meridian_flags::stop_values::Doubt;
+use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_OBJECTS, MAX_PINS, MAX_REFERENCES};
 use meridian_model::pin::{Pin, Pinned};
 use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
 use meridian_proto::admin_v2::{Advice, Remedy};
@@ -106,9 +108,9 @@ pub(crate) enum Conflict {
     #[error(
         "this environment has keys with targets, which need a document of at most {} objects and {} references, \
          or {} times as many if it is large: split it, or revoke these keys",
-        meridian_model::bounds::MAX_OBJECTS,
-        meridian_model::bounds::MAX_REFERENCES,
-        meridian_model::bounds::LARGE_OBJECTS_FACTOR
+        MAX_OBJECTS,
+        MAX_REFERENCES,
+        LARGE_OBJECTS_FACTOR
     )]
     NoPayloads,
     #[error(
@@ -153,6 +155,54 @@ pub(crate) enum Conflict {
         ahead_of_queue(.id)
     )]
     AheadOfQueue { at: EnvironmentRef, id: Id },
+    /// `doubts` is never empty. `others` are the other flags of the request, and `ways` the commands that work.
+    #[error(
+        "nothing is stopped, because {}{} cannot be stopped without a value: {}",
+        Shown(&.doubts[0].0),
+        and_more(.doubts.len() - 1),
+        .doubts[0].1
+    )]
+    NeedsValue { doubts: Vec<(Id, Doubt)>, others: Vec<Id>, ways: Vec<Finding> },
+    #[error("nothing is stopped, because {} cannot give this value to all users{}", Shown(.id), no_effect(.at, *.is_rolling_out))]
+    StopHasNoEffect { at: EnvironmentRef, id: Id, is_rolling_out: bool },
+    #[error(
+        "nothing is changed, because the stop of {} would wait for the rollout of the other changes: stop it with `meridian \
+         flag stop {at} {}`, and send the rest separately",
+        Shown(.name),
+        as_argument(.name)
+    )]
+    StopAmongChanges { at: EnvironmentRef, name: String },
+    #[error(
+        "nothing is stopped, because {0} would have more than {MAX_PINS} stops, or more than one write can record: name fewer \
+         flags, end stops that `meridian pin list {0}` shows, or use `meridian flag disable`"
+    )]
+    TooManyStops(EnvironmentRef),
+    #[error(
+        "the document has more than {MAX_OBJECTS} objects or {MAX_REFERENCES} references ({LARGE_OBJECTS_FACTOR} times as many \
+         if it is large), so none of its flags could be stopped: split it into several environments"
+    )]
+    TooManyFlags,
+    #[error(
+        "{at} is left as it is, because the file was saved while {} was stopped, and would turn that stop into the flag's \
+         definition: replace the flag with what `meridian object get {at} {}` prints",
+        Shown(.id),
+        as_argument(.id)
+    )]
+    EndedStop { at: EnvironmentRef, id: Id },
+    #[error(
+        "{at} is left as it is, because {stop}, and the change before that does not concern this flag. To end the kill \
+         switch, run `meridian flag resume {at} {}`. To undo that earlier change, run `meridian rollback {at} --to {target}`",
+        as_argument(&.stop.id)
+    )]
+    StopIsNewer { at: EnvironmentRef, stop: Box<Pin>, target: Version },
+    #[error(
+        "{0} is locked since the cluster was restored or recovered, because a new version would lift the kill switches that \
+         were lost. An admin repeats them with `meridian reconcile {0} --edge URL`, or gives them up with `meridian reconcile \
+         {0} --waive`"
+    )]
+    Locked(EnvironmentRef),
+    #[error("the source for {at} {problem}")]
+    UnusableSource { at: EnvironmentRef, problem: String },
 }
 
 /// Why the newest version may lack what a mirror's source has of a stopped flag.
@@ -214,6 +264,11 @@ impl WriteError {
             Self::Conflict(Conflict::AheadOfMirror { id, correction, .. }) => {
                 Advice::new(&correction.fact(id), &[Remedy::Again])
             }
+            Self::Conflict(Conflict::StopAmongChanges { name, .. }) => {
+                let fact =
+                    format!("the stop of {} would wait for the rollout of the other changes", Shown(name));
+                Advice::new(&fact, &[Remedy::Now])
+            }
             Self::Conflict(Conflict::AheadOfQueue { id, .. }) => {
                 Advice::new(&ahead_of_queue(id), &[Remedy::Again])
             }
@@ -257,6 +312,16 @@ fn after_step(at: &EnvironmentRef, step: Option<OperatorStep>) -> String {
         Some(OperatorStep::Advance) => {
             format!(" after you end each stage with `meridian rollout advance {at} --reason TEXT`")
         }
+    }
+}
+
+fn no_effect(at: &EnvironmentRef, is_rolling_out: bool) -> String {
+    if is_rolling_out {
+        format!(
+            " in both versions of the running rollout: abort that with `meridian rollback {at}`, and stop it again"
+        )
+    } else {
+        ": name a value of its type with --value".to_owned()
     }
 }
 
@@ -312,13 +377,13 @@ pub(super) fn stop_command(at: &EnvironmentRef, id: &str, value: Option<&str>) -
     const MAX_VALUE_BYTES: usize = 200;
     let is_quotable = |c: char| (c == ' ' || c.is_ascii_graphic()) && !"'`".contains(c);
     let option = match value.filter(|value| (1..=MAX_VALUE_BYTES).contains(&value.len())) {
-        Some(value) if value.starts_with('-') && value.parse::<f64>().is_ok() => format!("--value={value}"),
+        Some(value) if value.starts_with('-') && value.parse::<f64>().is_ok() => format!("--value {value}"),
         Some(value) if value.starts_with('-') => "--value VALUE".to_owned(),
         Some(value) if as_argument(value) == value => format!("--value {value}"),
         Some(value) if value.chars().all(is_quotable) => format!("--value '{value}'"),
         Some(_) | None => "--value VALUE".to_owned(),
     };
-    format!("`meridian flag stop {at} {} {option} --now --reason TEXT`", as_argument(id))
+    format!("`meridian flag stop {at} {} {option}`", as_argument(id))
 }
 
 /// A stop refuses a write only if the document cannot hold it, or in the mode `strict`.

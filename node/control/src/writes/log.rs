@@ -151,12 +151,13 @@ impl Log<'_> {
 
 /// A warning that explains the first version after a restore, a recovery or a purge.
 pub(super) fn gap_before(write: &Write, directory: &Directory, version: Version) -> Option<Finding> {
-    let floor = directory.environment(&write.at)?.version_floor;
+    let environment = directory.environment(&write.at)?;
+    let floor = environment.version_floor;
     (version == floor).then(|| {
-            let text = if floor == directory.version_floor() {
+            let text = if directory.was_restored(environment) {
                 format!(
                     "the cluster was restored or recovered, so versions continue at {floor}: clients that hold a lost \
-                     version take this one when their region serves it, which lifts any kill switch that was lost. \
+                     version take this one when their region serves it. \
                      A client whose key was lost gets nothing until `meridian key create {} --import -` brings the key back",
                     write.at
                 )

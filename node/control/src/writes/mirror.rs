@@ -43,7 +43,7 @@ pub(super) async fn submit(
         What::Document { format, content } => {
             Some(document::read_sent(&job.log, &job.documents, *format, content).await?)
         }
-        What::Objects { .. } | What::Rollback(_) | What::List(..) => None,
+        What::Objects { .. } | What::Rollback(_) | What::List(..) | What::Reconciliation(_) => None,
     };
     let mut has_space = true;
     for _ in 0..MAX_ATTEMPTS {
@@ -53,6 +53,10 @@ pub(super) async fn submit(
             (Some(pause), ..) => Prepared::nothing(&view.directory, &write.at).held(pause),
             (None, What::List(name, change), _) => {
                 list::prepare_mirrored_list(&job.on(&view), name, change).await?
+            }
+            (None, _, Some(_)) if view.directory.is_locked(&write.at) => {
+                let hold = SyncStatus::new(State::Held, Conflict::Locked(write.at.clone()));
+                Prepared::nothing(&view.directory, &write.at).held(hold)
             }
             (None, _, Some(sent)) => {
                 document::prepare_mirrored(&job.on(&view), mirror, sent, has_space).await?

@@ -1,19 +1,21 @@
 //! Prepares a change of objects. The leader makes the next document from the newest one, and proposes an ordinary
 //! publish that expects that version.
 
-pub(super) mod counterparts;
+mod counterparts;
 mod derive;
-mod guesses;
 pub(super) mod message;
+mod needed_values;
 mod pins;
 pub(super) mod repeat;
 mod resumes;
-pub(super) mod stops;
+mod stops;
 mod undo;
+
+use std::sync::Arc;
 
 use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::{Content, emptied};
-use meridian_model::pin::names;
+use meridian_flags::objects::Index;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{self, Overrides};
 use meridian_model::{Format, Mutation, Version};
@@ -25,10 +27,10 @@ use super::attempt::{Attempt, Prepared};
 use super::checks::{check_limits, refuse_unaccepted};
 use super::faults::Written;
 use super::log::gap_before;
-use super::mitigations::StopPace;
 use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
+use super::route::{Stages, route};
 use super::size::bounds;
-use super::{Conflict, Effect, Mode, NamedChange, Pace, Receipt, WhenBusy, Write, WriteError, schedule};
+use super::{Conflict, Effect, Kind, Mode, NamedChange, Pace, Receipt, Route, Write, WriteError, schedule};
 use crate::writes::draft::Draft;
 pub(crate) use derive::resolve;
 pub(super) use derive::{Bases, Derived};
@@ -38,18 +40,31 @@ pub(super) async fn prepare_objects(
     changes: &[NamedChange],
     format: Option<Format>,
 ) -> Result<Prepared, WriteError> {
+    prepare_with_lost(attempt, changes, format, None).await
+}
+
+/// `lost` is a document from before a restore. A flag that only it has can be stopped too.
+pub(super) async fn prepare_with_lost(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+    format: Option<Format>,
+    lost: Option<&Arc<Index>>,
+) -> Result<Prepared, WriteError> {
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
     let environment = directory.find_environment(at)?;
     let running = directory.running_rollout(at);
-    // A mirror changes objects only to switch them, or to take their launch back.
-    let only_switches = options.mirror.is_some() || changes.iter().all(|named| named.change.is_switch());
-    let switches_now = directory.policy_of(at).is_some_and(|(_, policy)| policy.switches_now)
-        || running.is_some_and(|running| running.policy.switches_now);
-    let is_now = options.pace == Pace::Now
-        || only_switches && switches_now
-        || attempt.pace_of_stops(changes).await? == StopPace::Now;
-    let waits_for = if !is_now && options.when_busy == WhenBusy::Queue { running } else { None };
+    let kind = attempt.write.kind();
+    let only_switches = kind.only_switches();
+    let stages = Stages::of(directory, at);
+    let route = route(kind, options, stages);
+    // The log records whether a write has skipped stages, or has asked to.
+    let is_now =
+        route == Route::Immediate && (stages.delay() || options.pace == Pace::Now || kind == Kind::Stop);
+    let waits_for = if route == Route::Queued { running } else { None };
+    if route != Route::Immediate {
+        stops::refuse_delay(attempt, changes)?;
+    }
     if let Some(rollout) = running
         && options.mirror.is_none()
     {
@@ -61,18 +76,12 @@ pub(super) async fn prepare_objects(
 
     let newest = directory.release(at, environment.head);
     let settled = running.and(directory.settled(at));
-    let changes_format = settled.zip(newest).is_some_and(|(settled, newest)| settled.format != newest.format);
-    let is_stopped = |named: &NamedChange| {
-        directory.pins(at).any(|(_, pin)| pin.stop.is_some() && names(&named.name, &pin.id))
-    };
-    // A queued stop meets the settled document if the rollout is aborted.
-    let outlasts_abort = changes.iter().all(|named| named.change.is_stop())
-        && (changes_format || !changes.iter().all(is_stopped));
     let bases = Bases {
         newest,
-        settled: if is_now || outlasts_abort { settled } else { None },
+        settled: if is_now { settled } else { None },
         is_queued: waits_for.is_some(),
         compared: options.based_on,
+        lost,
         ..Bases::default()
     };
     let derived = derive(attempt, changes, format, bases, attempt.pins().all()).await?;
@@ -135,7 +144,7 @@ pub(super) async fn prepare_objects(
     let overrides = Overrides { again, ..options.overrides() };
     let plan =
         directory.plan_publish(at, document.digest, document.format, expect_version, &pace, &overrides)?;
-    if plan.policy.is_some() && !derived.changes.iter().all(ObjectChange::is_stop) {
+    if plan.policy.is_some() {
         let_queue_go_first(attempt)?;
     }
 

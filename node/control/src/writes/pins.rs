@@ -12,7 +12,7 @@ use meridian_flags::findings::Finding;
 use meridian_flags::objects::{Id, REST};
 use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
-use meridian_model::pin::{self, Cause, Numbered};
+use meridian_model::pin::{self, Cause, Numbered, Pin};
 use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Version};
@@ -21,7 +21,7 @@ use meridian_replication::failpoint::planted;
 use meridian_serve::objects;
 
 use super::documents::Documents;
-use super::{Author, Conflict, Mode, Pace, Receipt, Sender, WhenBusy, Write, WriteError, mirror};
+use super::{Author, Conflict, Kind, Mode, Pace, Receipt, Sender, WhenBusy, Write, WriteError, mirror};
 pub(super) use warnings::warn_as_recorded;
 
 /// The warnings that a release keeps for a retry.
@@ -36,9 +36,8 @@ pub(super) struct PinCheck {
     /// `None` below state version 4, which has no pins.
     pub(super) facts: Option<Facts>,
     pub(super) ruling: Ruling,
-    /// The documents of the ruling, ready for the log.
+    /// The document of the ruling, ready for the log.
     pub(super) kept: Option<Document>,
-    pub(super) settled: Option<Document>,
     /// The documents could not be compared.
     pub(super) is_unchecked: bool,
     /// Warnings about the moves to other targets that stops hold back.
@@ -165,8 +164,7 @@ impl Pins<'_> {
             None => makes.is_some() || !pins.is_empty(),
         };
         let maker = self.maker(writer.origin);
-        let replaces =
-            self.write.options.when_busy == WhenBusy::Replace && self.write.options.pace != Pace::Now;
+
         let judged = self.documents.run(move || {
             // Only the settled document may go to all regions.
             let keeps_from = if planted("keep-pins-from-rollout") { served.last() } else { served.first() };
@@ -177,16 +175,13 @@ impl Pins<'_> {
                 makes,
                 maker: &maker,
                 keeps_from,
-                replaces,
             };
             let ruling = judge(&writer, &pins, pins::Write::Document(write));
-            let documents = [ruling.kept.as_deref(), ruling.settled.as_ref()];
-            let sealed =
-                documents.map(|index| index.map(|it| Document::seal(it.format(), it.document().clone())));
+            let sealed = ruling.kept.as_ref().map(|it| Document::seal(it.format(), it.document().clone()));
             let held_moves = sent.map(|sent| warnings::held_moves(&ruling, &sent)).unwrap_or_default();
             Ok((ruling, sealed, held_moves))
         });
-        (pin_check.ruling, [pin_check.kept, pin_check.settled], pin_check.held_moves) = judged.await?;
+        (pin_check.ruling, pin_check.kept, pin_check.held_moves) = judged.await?;
         if let Some((facts, changed)) = pin_check.facts.as_mut().zip(pin_check.ruling.changed.as_ref()) {
             facts.changed = Some(ChangedIds::new(head, changed));
         }
@@ -313,6 +308,12 @@ impl Pins<'_> {
         self.directory.pins(&self.write.at).map(|(number, pin)| (number, pin.clone())).collect()
     }
 
+    /// Oldest first.
+    pub(super) fn stops(&self) -> Vec<Pin> {
+        let stops = self.directory.pins(&self.write.at).filter(|(_, pin)| pin.stop.is_some());
+        stops.map(|(_, pin)| Pin::clone(pin)).collect()
+    }
+
     pub(super) fn writer(&self, origin: Origin) -> Writer {
         let options = &self.write.options;
         Writer {
@@ -339,7 +340,7 @@ impl Pins<'_> {
         let texts = texts.take(if options.reason == options.message { 1 } else { 2 });
         Maker {
             origin,
-            is_emergency: options.pace == Pace::Now,
+            is_emergency: options.pace == Pace::Now || self.write.kind() == Kind::Stop,
             by: self.sender.author.name(),
             principal: self.sender.author.principal(),
             reason: texts.map(String::as_str).collect::<Vec<_>>().join("; "),

@@ -22,14 +22,15 @@ use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
 use super::lists::{prepare_list, repeat_list};
 use super::log::Log;
-use super::mitigations::StopPace;
 use super::objects::prepare_objects;
 use super::objects::repeat::repeat_objects;
 use super::publish::{prepare_publish, repeat_publish};
+use super::reconciliation::prepare_reconciliation;
 use super::rollback::{prepare_rollback, repeat_rollback};
+use super::route::{Stages, route};
 use super::validation::{Valid, validate};
 use super::{
-    Author, Conflict, Effect, ListChange, Mode, NamedChange, Options, Pace, Receipt, Sender, Shared, To,
+    Author, Conflict, Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Receipt, Sender, Shared, To,
     What, Write, WriteError, Writes,
 };
 
@@ -55,32 +56,20 @@ enum Validated<'a> {
     Objects { changes: &'a [NamedChange], format: Option<Format> },
     Rollback(To),
     List(&'a IdListName, &'a ListChange),
+    Reconciliation(Option<&'a LostDocument>),
 }
 
 impl Writes {
     /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
     pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Receipt, WriteError> {
-        let stops = if write.options.pace == Pace::Now && sender.author.is_policy_only() {
-            Box::pin(self.pace_of_stops(sender, write)).await?
-        } else {
-            StopPace::Usual
-        };
-        // Runbooks and the flags page stop a flag with `--now`. That overrides nothing if the policy skips the stages anyway.
-        let by_policy = (stops == StopPace::Now).then(|| {
-            let options = Options { pace: Pace::Policy, ..write.options.clone() };
-            Box::new(Write { at: write.at.clone(), id: write.id, what: write.what.clone(), options })
-        });
-        let write = by_policy.as_deref().unwrap_or(write);
-        self.check_overrides(sender, write, stops)?;
+        self.check_overrides(sender, write)?;
         write.check()?;
         let job = Job::new(&self.0, sender, write);
         let mut receipt = match write.options.mirror {
             Some(mirror) => Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await?,
-            None => match job.run().await {
-                Ok(receipt) => receipt,
-                Err(error) => return Err(Box::pin(self.explain(sender, write, error)).await),
-            },
+            None => job.run().await.map_err(|error| super::running::explain(&self.0, &write.at, error))?,
         };
+        receipt.kind = Some(write.kind());
         self.0.interventions.count(write, &receipt);
         super::mirror::warn_of_pause(&job.log.view().directory, &write.at, &mut receipt);
         if receipt.written.is_some() {
@@ -89,39 +78,14 @@ impl Writes {
         Ok(receipt)
     }
 
-    async fn pace_of_stops(&self, sender: &Sender, write: &Write) -> Result<StopPace, WriteError> {
-        let (What::Objects { changes, .. }, true) = (&write.what, write.check().is_ok()) else {
-            return Ok(StopPace::Usual);
-        };
-        let job = Job::new(&self.0, sender, write);
-        job.on(&job.log.view()).pace_of_stops(changes).await
-    }
-
-    /// Says which rollout holds a write up, and why a stop does not pass it.
-    async fn explain(&self, sender: &Sender, write: &Write, error: WriteError) -> WriteError {
-        let mut error = super::running::explain(&self.0, &write.at, error);
-        if let WriteError::RolloutRunning { fact, .. } = &mut error
-            && let Ok(StopPace::Staged(why)) = self.pace_of_stops(sender, write).await
-        {
-            *fact = format!("{why}; {fact}");
-        }
-        error
-    }
-
     /// A plan may have any option, because it uses them to find out what a change needs.
-    fn check_overrides(
-        &self,
-        sender: &Sender,
-        Write { options, .. }: &Write,
-        stops: StopPace,
-    ) -> Result<(), WriteError> {
-        if options.mode == Mode::Plan {
+    fn check_overrides(&self, sender: &Sender, write: &Write) -> Result<(), WriteError> {
+        if write.options.mode == Mode::Plan {
             return Ok(());
         }
         let Author::Operator(operator) = &sender.author else { return Ok(()) };
-        let Some(flag) = options.overriding_flag() else { return Ok(()) };
-        let what = if let StopPace::Staged(why) = stops { format!("{why}; {flag}") } else { flag.to_owned() };
-        operator.must_override(&what).map_err(|lack| {
+        let Some(flag) = write.options.overriding_flag(write.kind()) else { return Ok(()) };
+        operator.must_override(flag).map_err(|lack| {
             self.0.access.auth.denials().note(lack.reason(), sender.addresses.seen, Some(operator));
             WriteError::NotAllowed(lack)
         })
@@ -162,7 +126,7 @@ impl<'a> Job<'a> {
         }
         // A change of objects is made on the newest document, so two of them would conflict. Others stay concurrent.
         let mut turn = match self.write.what {
-            What::Objects { .. } => Some(Box::pin(self.take_turn()).await?),
+            What::Objects { .. } | What::Reconciliation(_) => Some(Box::pin(self.take_turn()).await?),
             What::Document { .. } | What::Rollback(_) | What::List(..) => None,
         };
         for _ in 0..MAX_ATTEMPTS {
@@ -192,6 +156,7 @@ impl<'a> Job<'a> {
             What::Objects { changes, format } => Validated::Objects { changes, format: *format },
             What::Rollback(to) => Validated::Rollback(*to),
             What::List(name, change) => Validated::List(name, change),
+            What::Reconciliation(source) => Validated::Reconciliation(source.as_ref()),
         })
     }
 
@@ -231,15 +196,23 @@ impl<'a> Job<'a> {
         {
             return Err(Conflict::Mirrored(self.write.at.clone()).into());
         }
+        let kind = self.write.kind();
+        if view.directory.is_locked(&self.write.at) && !matches!(kind, Kind::List | Kind::Reconciliation) {
+            return Err(Conflict::Locked(self.write.at.clone()).into());
+        }
         let attempt = &self.on(view);
-        match what {
+        let mut prepared = match what {
             Validated::Document(valid) => prepare_publish(attempt, valid).await,
             Validated::Objects { changes, format } => {
                 Box::pin(prepare_objects(attempt, changes, *format)).await
             }
             Validated::Rollback(to) => Box::pin(prepare_rollback(attempt, *to)).await,
             Validated::List(name, change) => prepare_list(attempt, name, change),
-        }
+            Validated::Reconciliation(source) => Box::pin(prepare_reconciliation(attempt, *source)).await,
+        }?;
+        prepared.receipt.route =
+            Some(route(kind, &self.write.options, Stages::of(&view.directory, &self.write.at)));
+        Ok(prepared)
     }
 
     /// Proposes a prepared write. Every release passes here.
@@ -302,7 +275,7 @@ impl<'a> Job<'a> {
         match self.write.what {
             What::Document { .. } => self.write.options.keep_pins,
             What::Rollback(To::Revert(..)) => false,
-            What::Objects { .. } | What::Rollback(_) => true,
+            What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) => true,
             // Here the look-up is for its barrier, because the log does not check the pins of lists again.
             What::List(..) => self.write.options.source.is_some(),
         }
@@ -322,6 +295,7 @@ impl<'a> Job<'a> {
             Validated::Objects { changes, format } => repeat_objects(attempt, changes, *format, first).await,
             Validated::Rollback(to) => repeat_rollback(&self.log, *to, first).await,
             Validated::List(name, change) => repeat_list(&self.log, name, change).await,
+            Validated::Reconciliation(_) => self.log.complete(Receipt::new(Effect::Released, 0), first),
         };
         receipt.map(Some)
     }

@@ -2,11 +2,13 @@
 
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, changed_ids, with_change};
+use meridian_flags::stops::with_ended_stop;
+use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::facts::Origin;
 use meridian_model::pin::Cause;
 use meridian_model::rollout::Overrides;
 use meridian_model::state::PublishPlan;
-use meridian_model::{Document, Mutation, Refusal, Role, Shown, wire};
+use meridian_model::{Document, Format, Mutation, Refusal, Role, Shown, wire};
 use meridian_replication::Committed;
 
 use super::attempt::{Attempt, Prepared};
@@ -18,7 +20,9 @@ use super::pins::PinCheck;
 use super::queue::let_queue_go_first;
 use super::size::bounds;
 use super::validation::Valid;
-use super::{Author, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, safe_values, schedule};
+use super::{
+    Author, Conflict, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, safe_values, schedule,
+};
 
 pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Result<Prepared, WriteError> {
     let pins = attempt.pins();
@@ -78,6 +82,10 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     let served = attempt.served_already(&document);
     let mut warnings = Vec::new();
     if served.is_none() && !is_repeat {
+        must_be_stoppable(attempt, &document).await?;
+        if valid.has_stop_records {
+            must_not_have_ended_stop(attempt, &document).await?;
+        }
         warnings = check_change(attempt, candidate).await?;
         // A running rollout takes precedence, because `--accept` would not help.
         if let Err(unaccepted) = refuse_unaccepted(at, &warnings) {
@@ -110,11 +118,10 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     receipt.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
     receipt.git_revert = git_revert;
     receipt.written = Written::whole(&document);
-    let settled = pin_check.settled.take();
     let mut facts = pins.record(pin_check, &mut receipt);
     if has_stops && let Some(facts) = &mut facts {
         // A retry may meet other stops.
-        let as_sent = publish_mutation(attempt, valid.document.clone(), None, overrides.clone());
+        let as_sent = publish_mutation(attempt, valid.document.clone(), overrides.clone());
         facts.fingerprint = Some(wire::fingerprint(&as_sent));
     }
     receipt.warnings.extend(warnings);
@@ -128,7 +135,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
             None => schedule::of_running(directory, at, version),
         };
     }
-    let mutation = served.is_none().then(|| publish_mutation(attempt, document, settled, overrides));
+    let mutation = served.is_none().then(|| publish_mutation(attempt, document, overrides));
     Ok(Prepared { mutation, facts, receipt })
 }
 
@@ -141,7 +148,7 @@ pub(super) async fn repeat_publish(
 ) -> Result<Receipt, WriteError> {
     let Write { at, options, id, .. } = attempt.write;
     if !options.keep_pins {
-        let mutation = publish_mutation(attempt, valid.document.clone(), None, options.overrides());
+        let mutation = publish_mutation(attempt, valid.document.clone(), options.overrides());
         first = log.propose(*id, mutation, None).await?;
     }
     let mut receipt = Receipt::new(Effect::Released, 0);
@@ -152,12 +159,7 @@ pub(super) async fn repeat_publish(
     log.complete(receipt, first)
 }
 
-fn publish_mutation(
-    attempt: &Attempt<'_>,
-    document: Document,
-    settled: Option<Document>,
-    overrides: Overrides,
-) -> Mutation {
+fn publish_mutation(attempt: &Attempt<'_>, document: Document, overrides: Overrides) -> Mutation {
     let Write { at, options, .. } = attempt.write;
     Mutation::Publish {
         environment: at.clone(),
@@ -169,7 +171,7 @@ fn publish_mutation(
         keep_format: !options.accepted.has_format() && attempt.directory.state_version() >= 2,
         pace: attempt.write.options.pace.for_log(),
         overrides,
-        settled,
+        settled: None,
     }
 }
 
@@ -188,6 +190,34 @@ fn plan_publish(
         &attempt.write.options.pace.for_log(),
         overrides,
     )?)
+}
+
+/// Refuses flags that have no index, because no flag of the environment could then be stopped.
+async fn must_be_stoppable(attempt: &Attempt<'_>, document: &Document) -> Result<(), WriteError> {
+    // Each object and each reference takes several bytes.
+    let may_exceed = document.size_bytes > 4 * MAX_OBJECTS as u64;
+    let has_flags = document.format != Format::Json && !document.format.is_opaque();
+    if may_exceed && has_flags && Box::pin(attempt.documents.index(document)).await?.is_err() {
+        return Err(Conflict::TooManyFlags.into());
+    }
+    Ok(())
+}
+
+/// Refuses a file that was saved during a stop which has ended since, because it would make the stop the flag's definition.
+async fn must_not_have_ended_stop(attempt: &Attempt<'_>, document: &Document) -> Result<(), WriteError> {
+    let Attempt { directory, documents, write, .. } = *attempt;
+    let Some(newest) = directory.release(&write.at, directory.head(&write.at)) else { return Ok(()) };
+    // A mirror of another cluster copies that cluster's stops.
+    if write.options.mirror.is_some() {
+        return Ok(());
+    }
+    let (Ok(newest), Ok(sent)) = (documents.index_of(newest).await?, documents.index(document).await?) else {
+        return Ok(());
+    };
+    match documents.run(move || Ok(with_ended_stop(&newest, &sent).cloned())).await? {
+        Some(id) => Err(Conflict::EndedStop { at: write.at.clone(), id }.into()),
+        None => Ok(()),
+    }
 }
 
 /// An admin chooses the policy of an environment, so a publisher needs a reason to escape it.

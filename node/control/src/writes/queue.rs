@@ -1,31 +1,27 @@
 //! Queues changes of objects behind a running rollout, and releases them together when it is done.
 
-mod stops;
-
 use std::collections::BTreeMap;
 use std::convert::Infallible;
 use std::sync::Arc;
 use std::time::Duration;
 
+use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats::change::Accepted;
 use meridian_flags::objects::{Id, Index, ObjectValue};
-use meridian_flags::pins::Maker;
+use meridian_flags::pins::{Maker, stop_of};
 use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUED_CHANGES};
 use meridian_model::command::Amendment;
 use meridian_model::facts::{DroppedChange, Facts, Origin};
 use meridian_model::issuer::Principal;
-use meridian_model::queue::{ObjectChange, QueuedChange, QueuedObject, ticket};
+use meridian_model::queue::{Intent, ObjectChange, QueuedChange, QueuedObject, ticket};
 use meridian_model::rollout::Rollout;
 use meridian_model::state::Directory;
 use meridian_model::{Digest, EnvironmentRef, Mutation, Refusal, RequestId, Shown, Version};
-use meridian_replication::failpoint::planted;
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 use uuid::Uuid;
 
-pub(super) use self::stops::overtake;
-use self::stops::{earlier_ticket, evict_for_stop, is_plain_stop, is_urgent_stop};
 use super::attempt::{Attempt, Prepared};
 use super::error::as_argument;
 use super::objects::message::what_was_done;
@@ -62,7 +58,7 @@ pub(super) async fn enqueue(
     attempt: &Attempt<'_>,
     rollout: &Rollout,
     Derived { draft, ids, changes, .. }: &Derived,
-    mut drops: Vec<DroppedChange>,
+    drops: Vec<DroppedChange>,
     mut receipt: Receipt,
 ) -> Result<Prepared, WriteError> {
     let directory = attempt.directory;
@@ -93,34 +89,24 @@ pub(super) async fn enqueue(
         )));
     }
     let queue = directory.queue(at).filter(|(number, _)| drops.iter().all(|it| it.number != *number));
-    let mut queue: BTreeMap<_, _> = queue.map(|(number, other)| (number, &**other)).collect();
-    let place = Queued { behind: rollout.version, ..place_in_queue(attempt.write, directory) };
-    let mutation = if let Some(ticket) = earlier_ticket(attempt, &change) {
-        let place = Queued { ticket, others: queue.len().saturating_sub(1), ..place };
-        let repeated = Receipt::new(Effect::Queued(place), receipt.newest_version);
-        let Receipt { stops, warnings, .. } = receipt;
-        receipt = Receipt { revision: attempt.revision, stops, warnings, ..repeated };
-        None
-    } else {
-        let has_precedence = change.only_stops() && !planted("full-queue-refuses-stop");
-        while let Some(problem) = why_full(&queue, &change) {
-            let dropped =
-                if has_precedence { evict_for_stop(&change, &mut queue, &mut receipt) } else { None };
-            drops.push(dropped.ok_or_else(|| Conflict::QueueFull { at: at.clone(), problem })?);
-        }
-        receipt.effect = Effect::Queued(Queued { others: queue.len(), ..place });
-        let amendment = Amendment::Enqueue(Box::new(change));
-        Some(Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() })
-    };
+    let queue: Vec<_> = queue.map(|(_, other)| &**other).collect();
+    if let Some(problem) = why_full(&queue, &change) {
+        return Err(Conflict::QueueFull { at: at.clone(), problem }.into());
+    }
+    let place = place_in_queue(attempt.write, directory);
+    receipt.effect = Effect::Queued(Queued { behind: rollout.version, others: queue.len(), ..place });
+    let amendment = Amendment::Enqueue(Box::new(change));
+    let mutation =
+        Some(Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() });
     let facts = if drops.is_empty() { None } else { attempt.pins().facts(Origin::Queue) };
     Ok(Prepared { mutation, facts: facts.map(|facts| Facts { drops, ..facts }), receipt })
 }
 
-fn why_full(queue: &BTreeMap<u64, &QueuedChange>, change: &QueuedChange) -> Option<String> {
+fn why_full(queue: &[&QueuedChange], change: &QueuedChange) -> Option<String> {
     if queue.len() >= MAX_QUEUED_CHANGES {
         return Some(format!("holds its {MAX_QUEUED_CHANGES} changes"));
     }
-    let queued_bytes: usize = queue.values().map(|other| other.size_bytes()).sum();
+    let queued_bytes: usize = queue.iter().map(|other| other.size_bytes()).sum();
     (queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES)
         .then(|| format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"))
 }
@@ -136,20 +122,10 @@ pub(super) fn place_in_queue(write: &Write, directory: &Directory) -> Queued {
     }
 }
 
-/// An object has one queued change, because a second one was made without seeing the first. A stop overtakes the first
-/// instead, or waits beside an equal stop.
+/// An object has one queued change, because a second one was made without seeing the first.
 pub(super) fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), WriteError> {
     let at = &attempt.write.at;
-    let yields = |queued: &QueuedChange| {
-        if planted("queue-refuses-stop") {
-            false
-        } else if is_plain_stop(queued) {
-            derived.changes.iter().all(|change| *change == ObjectChange::Stop(None))
-        } else {
-            derived.changes.iter().all(ObjectChange::is_stop)
-        }
-    };
-    for (_, change) in attempt.directory.queue(at).filter(|(_, change)| !yields(change)) {
+    for (_, change) in attempt.directory.queue(at) {
         if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
             let problem = format!(
                 "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",
@@ -162,10 +138,35 @@ pub(super) fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Re
     Ok(())
 }
 
-/// The log marks all queued changes as paused when a rollout ends early. It cannot spare stops, because that mark is hashed
-/// state, which older nodes compute too. Only this function reads the mark.
-pub(crate) fn waits_for_operator(directory: &Directory, at: &EnvironmentRef, change: &QueuedChange) -> bool {
-    change.is_paused && (!is_urgent_stop(directory, at, change) || planted("abort-holds-queued-stop"))
+/// A stop or a switch to off drops the queued changes of its flag, because one of them could switch it on.
+pub(super) fn overtake(
+    attempt: &Attempt<'_>,
+    derived: &Derived,
+    receipt: &mut Receipt,
+) -> Vec<DroppedChange> {
+    let Write { at, options, .. } = attempt.write;
+    let intents: BTreeMap<_, _> =
+        derived.ids.iter().zip(derived.changes.iter().map(ObjectChange::intent)).collect();
+    // An alert repeats its stop while the flag's correction waits. That correction cannot undo the stop.
+    let repeated = if options.is_automatic && derived.draft.changed.is_empty() {
+        attempt.pins().writer(Origin::Objects).binding_stops(&attempt.pins().all())
+    } else {
+        Vec::new()
+    };
+    let is_in_the_way = |object: &&QueuedObject| {
+        matches!(intents.get(&object.id), Some(Intent::Off | Intent::Stop))
+            && (object.change.intent().lifts() || stop_of(&repeated, &object.id).is_none())
+    };
+    let mut drops = Vec::new();
+    for (number, change) in attempt.directory.queue(at).filter(|(_, change)| !change.only_stops()) {
+        if let Some(QueuedObject { id, .. }) = change.objects.iter().find(is_in_the_way) {
+            let text = format!("the change of {} that {} has queued is dropped", Shown(id), change.by);
+            receipt.warnings.push(Finding::warning(rule::QUEUE_DROPPED, text));
+            let why = format!("{} switched {} off", attempt.sender.author.name(), Shown(id));
+            drops.push(DroppedChange { number, why });
+        }
+    }
+    drops
 }
 
 pub(super) fn is_due(directory: &Directory, at: &EnvironmentRef) -> bool {
@@ -176,8 +177,8 @@ fn due_changes<'a>(
     directory: &'a Directory,
     at: &'a EnvironmentRef,
 ) -> impl Iterator<Item = (u64, &'a Arc<QueuedChange>)> {
-    let is_idle = directory.running_rollout(at).is_none();
-    directory.queue(at).filter(move |(_, change)| is_idle && !waits_for_operator(directory, at, change))
+    let is_free = directory.running_rollout(at).is_none() && !directory.is_locked(at);
+    directory.queue(at).filter(move |(_, change)| is_free && !change.is_paused)
 }
 
 /// A staged write waits for a queue that is due, because it would hold that up for another rollout.
@@ -196,10 +197,15 @@ impl Writes {
     /// The leader's task that releases each queue whose rollout is done.
     pub(crate) async fn release_queues(&self) -> Infallible {
         let mut ticks = meridian_serve::ticks(ROUND_INTERVAL);
+        let mut is_new_leader = true;
         loop {
             ticks.tick().await;
             if self.handle().check_leader().is_err() {
+                is_new_leader = true;
                 continue;
+            }
+            if is_new_leader {
+                is_new_leader = self.hasten_inherited_stops().await.is_err();
             }
             let view = self.handle().catalog().view();
             for at in view.directory.queues().iter().filter(|at| is_due(&view.directory, at)) {
@@ -288,7 +294,8 @@ impl Writes {
         let head = directory.find_environment(at)?.head;
         let write = write_of(at, head, &[change]);
         let job = Job::new(&self.0, sender, &write);
-        if !is_urgent_stop(directory, at, change)
+        // A stop takes nothing from the document on which it was made.
+        if !change.only_stops()
             && let Ok(newest) = job.documents.index_of(&*directory.find_release(at, head)?).await?
         {
             let ids = change.objects.iter().map(|object| object.id.clone()).collect();
@@ -330,6 +337,7 @@ fn write_of(at: &EnvironmentRef, head: Version, changes: &[&QueuedChange]) -> Wr
     accepted.dedup();
     let options = Options {
         based_on: Some(head),
+        is_from_queue: true,
         accepted: Accepted(accepted),
         again: changes.iter().any(|change| change.overrides.again),
         // The audit has the reason of each change from when it was queued.
@@ -354,14 +362,8 @@ pub(crate) fn describe(change: &QueuedChange) -> String {
 }
 
 /// The part of a release's message for one queued change: `flag/banner on (ann): winter sale`.
-pub(super) fn describe_release(change: &QueuedChange, base: &Index) -> String {
-    let is_absent = |it: &&QueuedObject| it.change.is_stop() && base.counterpart(&it.id).is_none();
-    let made = done_to(change.objects.iter().filter(|object| !is_absent(object)));
-    let left_out = match done_to(change.objects.iter().filter(is_absent)) {
-        absent if absent.is_empty() => absent,
-        absent => format!("; no flag is left for {absent}"),
-    };
-    with_message(format!("{made} (queued by {}{left_out})", change.by), change)
+pub(super) fn describe_release(change: &QueuedChange) -> String {
+    with_message(format!("{} (queued by {})", done_to(&change.objects), change.by), change)
 }
 
 /// The pins of a queued change are those of its operator.

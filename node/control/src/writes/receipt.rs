@@ -10,11 +10,14 @@ use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
 
-use super::SyncStatus;
 use super::faults::Written;
+use super::{Kind, Route, SyncStatus};
 
 pub(crate) struct Receipt {
     pub(crate) effect: Effect,
+    /// The pipeline sets both. A mirror's write and a repeated request have no route.
+    pub(crate) kind: Option<Kind>,
+    pub(crate) route: Option<Route>,
     /// For a switch during a rollout, the lowest version that a region serves with it.
     pub(crate) release: Option<Arc<Release>>,
     pub(crate) newest_version: Version,
@@ -34,7 +37,7 @@ pub(crate) struct Receipt {
     /// These describe a change of objects.
     pub(crate) changed: Vec<Changed>,
     pub(crate) consequences: Vec<Consequence>,
-    /// Of a rollback, and in the dry run of a whole document.
+    /// Of a rollback, and in the dry run of a whole document. For a reconciliation, what is still lost.
     pub(crate) descriptions: Vec<String>,
     pub(crate) diff: String,
     pub(crate) targets: Vec<Reached>,
@@ -95,6 +98,8 @@ impl Receipt {
     pub(super) fn new(effect: Effect, newest_version: Version) -> Self {
         Self {
             effect,
+            kind: None,
+            route: None,
             release: None,
             newest_version,
             revision: 0,

@@ -15,6 +15,7 @@ use meridian_serve::auth::{Addresses, Operator};
 use tokio::time::Instant;
 
 use super::WriteError;
+use super::route::{Kind, classify};
 
 /// A larger change is a whole publish.
 pub(crate) const MAX_OBJECT_CHANGES: usize = 10_000;
@@ -49,6 +50,17 @@ pub(crate) enum What {
     },
     Rollback(To),
     List(IdListName, ListChange),
+    /// Without a document, the operator waives the comparison.
+    Reconciliation(Option<LostDocument>),
+}
+
+/// What an edge or an agent has kept through a restore or a recovery.
+#[derive(Clone)]
+pub(crate) struct LostDocument {
+    /// This and the version are `None` for a file.
+    pub(crate) format: Option<Format>,
+    pub(crate) version: Option<Version>,
+    pub(crate) content: Bytes,
 }
 
 #[derive(Clone)]
@@ -98,6 +110,8 @@ pub(crate) struct Options {
     pub(crate) allow_new_environment: bool,
     /// A check, a ramp or an alert sends the write.
     pub(crate) is_automatic: bool,
+    /// The leader releases changes that have waited for a rollout.
+    pub(crate) is_from_queue: bool,
     /// Set exactly if `source` is [`Origin::Mirror`].
     pub(crate) mirror: Option<MirrorOptions>,
 }
@@ -191,7 +205,7 @@ impl Author {
 
 impl Options {
     /// The first option that overrides a policy, a check or a pin, by its flag.
-    pub(super) fn overriding_flag(&self) -> Option<&'static str> {
+    pub(super) fn overriding_flag(&self, kind: Kind) -> Option<&'static str> {
         // Names every field, so that a new option needs a decision here.
         let Self {
             pace,
@@ -208,10 +222,11 @@ impl Options {
             mode: _,
             allow_new_environment: _,
             is_automatic: _,
+            is_from_queue: _,
             mirror: _,
         } = self;
         [
-            ("--now", *pace == Pace::Now),
+            ("--now", *pace == Pace::Now && kind != Kind::Stop),
             ("--rollout", matches!(pace, Pace::Named(_))),
             ("--replace", *when_busy == WhenBusy::Replace),
             ("--accept", !accepted.0.is_empty()),
@@ -234,6 +249,10 @@ impl Options {
 }
 
 impl Write {
+    pub(super) fn kind(&self) -> Kind {
+        classify(&self.what, &self.options)
+    }
+
     pub(super) fn deletes_objects(&self) -> bool {
         matches!(&self.what, What::Objects { changes, .. } if changes.iter().any(|it| it.change.intent() == Intent::Delete))
     }
@@ -246,7 +265,7 @@ impl Write {
         if over.len() > MAX_OVER {
             return invalid(format!("over names {} objects: name {MAX_OVER} at most", over.len()));
         }
-        if *pace == Pace::Now
+        if *pace == Pace::Now && self.kind() != Kind::Stop
             || matches!(self.what, What::Rollback(To::Abort(_) | To::AbortUnlessMitigation(_)))
         {
             self::reason(reason)?;
@@ -279,9 +298,9 @@ impl Write {
             What::Document { .. } => options.expect_version.is_some(),
             What::List(_, ListChange::Ids { replace, .. }) => !replace,
             What::List(_, ListChange::Delete) => true,
-            What::Objects { .. } | What::Rollback(_) => false,
+            What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) => false,
         };
-        has_subject && options.mode == Mode::Commit && options.overriding_flag().is_none()
+        has_subject && options.mode == Mode::Commit && options.overriding_flag(self.kind()).is_none()
     }
 
     fn misplaced_option(&self) -> Option<&'static str> {
@@ -290,7 +309,11 @@ impl Write {
         let is_objects = matches!(self.what, What::Objects { .. });
         let is_rollback = matches!(self.what, What::Rollback(To::Previous | To::Version(_)));
         [
-            ("origin", options.source.is_some() && (is_objects || is_rollback)),
+            (
+                "origin",
+                options.source.is_some()
+                    && (is_objects || is_rollback || self.kind() == Kind::Reconciliation),
+            ),
             ("expect_version", options.expect_version.is_some() && !is_document && !is_rollback),
             ("now", options.pace == Pace::Now && !is_document && !is_objects),
             ("policy", matches!(options.pace, Pace::Named(_)) && !is_document),

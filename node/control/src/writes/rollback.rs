@@ -19,6 +19,7 @@ use super::checks::{Candidate, check_change, refuse_unaccepted};
 use super::error::and_more;
 use super::log::Log;
 use super::pins::PinCheck;
+use super::rollback_target::{unrelated_stop, with_later_resumes};
 use super::safe_values;
 use super::size::bounds;
 use super::targets::{has_bound_keys, review_targets};
@@ -27,8 +28,24 @@ use super::{Author, Conflict, Effect, Mode, Receipt, To, Write, WriteError};
 /// Two operators who take a release back within this time react to the same fault.
 const REACTION_MS: u64 = 60_000;
 
-/// A rollback passes over this many releases that are only stops, or with `keep_pins` only kill switches.
+/// A rollback passes over this many releases that are only stops and resumes, or with `keep_pins` only kill switches.
 const MAX_SKIPPED_SWITCHES: usize = 16;
+
+/// Who has chosen the version of a rollback.
+enum Choice {
+    Named,
+    /// `resumed` is its document without the stops that have ended since.
+    Previous {
+        resumed: Option<Document>,
+    },
+}
+
+/// The plain rollback of an environment.
+struct Previous {
+    prepared: Prepared,
+    undone: Arc<Release>,
+    target: Arc<Release>,
+}
 
 pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Prepared, WriteError> {
     let Write { at, options, .. } = attempt.write;
@@ -70,7 +87,18 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
             Ok(prepared)
         }
         To::Previous => restore_previous(attempt).await,
-        To::Version(version) => restore(attempt, version).await,
+        To::Version(version) => {
+            // The refusal of a plain rollback offers this command, so it must do what the plain one would.
+            let may_be_offered = attempt.pins().stops().iter().any(|pin| pin.version >= version);
+            if may_be_offered
+                && attempt.directory.running_rollout(at).is_none()
+                && let Ok(previous) = find_previous(attempt).await
+                && previous.target.version == version
+            {
+                return Ok(previous.prepared);
+            }
+            restore(attempt, version, Choice::Named).await
+        }
     }
 }
 
@@ -178,29 +206,43 @@ async fn take_back(
 }
 
 async fn restore_previous(attempt: &Attempt<'_>) -> Result<Prepared, WriteError> {
+    let at = &attempt.write.at;
+    must_not_follow_take_back(attempt, attempt.directory.find_environment(at)?.head)?;
+    let Previous { prepared, undone, target } = find_previous(attempt).await?;
+    match unrelated_stop(attempt, &undone, &target).await? {
+        Some(stop) => {
+            Err(Conflict::StopIsNewer { at: at.clone(), stop: Box::new(stop), target: target.version }.into())
+        }
+        None => Ok(prepared),
+    }
+}
+
+/// Goes back until a document differs by more than stops and resumes.
+async fn find_previous(attempt: &Attempt<'_>) -> Result<Previous, WriteError> {
+    let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
-    let mut version = attempt.directory.find_environment(at)?.head;
-    must_not_follow_take_back(attempt, version)?;
+    let no_earlier = || Conflict::NoEarlierDocument(at.clone());
+    let mut undone = directory.release(at, directory.head(at)).ok_or_else(no_earlier)?.clone();
     let mut skipped = 0;
     loop {
-        version = attempt
-            .directory
-            .earlier_than(at, version)
-            .ok_or_else(|| Conflict::NoEarlierDocument(at.clone()))?;
-        let prepared = restore(attempt, version).await?;
-        let skips =
-            options.keep_pins || prepared.facts.as_ref().is_some_and(|facts| !facts.kept_stops.is_empty());
+        let target =
+            directory.find_release(at, directory.earlier_than(at, undone.version).ok_or_else(no_earlier)?)?;
+        let resumed = with_later_resumes(attempt, &target).await?;
+        let is_passed = skipped > 0 || resumed.is_some() || options.keep_pins;
+        let prepared = restore(attempt, target.version, Choice::Previous { resumed }).await?;
+        let skips = is_passed || prepared.facts.as_ref().is_some_and(|facts| !facts.kept_stops.is_empty());
         if prepared.mutation.is_some() || !skips || skipped == MAX_SKIPPED_SWITCHES {
-            return Ok(prepared);
+            return Ok(Previous { prepared, undone, target });
         }
+        undone = target;
         skipped += 1;
     }
 }
 
-async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, WriteError> {
+async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Result<Prepared, WriteError> {
     let pins = attempt.pins();
     let directory = attempt.directory;
-    let Write { at, options, what, .. } = attempt.write;
+    let Write { at, options, .. } = attempt.write;
     let is_dry_run = options.mode != Mode::Commit;
     let mut pin_check = PinCheck::new(pins.facts(Origin::Rollback), directory, at);
     let target = match directory.find_release(at, version) {
@@ -219,12 +261,19 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
     if !planted("rollback-untested") {
         must_be_tested(attempt, &target)?;
     }
-    let document = attempt.documents.stored(&target).await?;
+    // Undoing the last publish is the way out of a wrong format.
+    let may_change_format = matches!(choice, Choice::Previous { .. });
+    let resumed = if let Choice::Previous { resumed } = choice { resumed } else { None };
+    let document = match &resumed {
+        Some(resumed) => resumed.clone(),
+        None => attempt.documents.stored(&target).await?,
+    };
     let bounds = bounds(attempt.write, directory);
     bounds.check_rollback(&document)?;
     if pin_check.facts.is_some() && !planted("pins-skip-rollback") {
         check_pins(attempt, &target, &document, &mut pin_check).await?;
     }
+    pin_check.kept = pin_check.kept.or(resumed);
     let kept = pin_check.kept.clone();
     let environment = directory.find_environment(at)?;
     let served = match &kept {
@@ -249,8 +298,6 @@ async fn restore(attempt: &Attempt<'_>, version: Version) -> Result<Prepared, Wr
     }
     kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
     receipt.warnings.extend(bounds.warning(kept.as_ref().unwrap_or(&document)));
-    // Undoing the last publish is the way out of a wrong format.
-    let may_change_format = matches!(what, super::What::Rollback(To::Previous));
     let content = attempt.documents.content(&target).await?;
     let mut warnings =
         check_change(attempt, Candidate::Restored { release: &target, content, may_change_format }).await?;

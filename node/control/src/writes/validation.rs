@@ -8,6 +8,7 @@ use bytes::Bytes;
 use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::Content;
 use meridian_flags::formats::{self, Options};
+use meridian_flags::objects::STOP_RECORD;
 use meridian_model::id_list::IdListName;
 use meridian_model::state::Directory;
 use meridian_model::{Document, Format, Name};
@@ -31,6 +32,7 @@ pub(super) struct Valid {
     pub(super) content: Content,
     pub(super) warnings: Vec<Finding>,
     has_safe_values: bool,
+    pub(super) has_stop_records: bool,
 }
 
 /// Some cores, which the projects get in turn.
@@ -112,7 +114,14 @@ fn seal(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, Wr
         return Err(WriteError::InvalidDocument(report.errors().cloned().collect()));
     }
     let warnings = report.findings().to_vec();
-    Ok(Valid { document, content: report.content, warnings, has_safe_values: report.has_safe_values })
+    let has_stop_records = str::from_utf8(plain).is_ok_and(|text| text.contains(STOP_RECORD));
+    Ok(Valid {
+        document,
+        content: report.content,
+        warnings,
+        has_safe_values: report.has_safe_values,
+        has_stop_records,
+    })
 }
 
 #[cfg(test)]

@@ -6,6 +6,8 @@ use std::process::ExitCode;
 
 use meridian_api::views::{Diagnoses, Diagnosis};
 use meridian_client::proto::admin::Diagnosis as Message;
+use meridian_client::proto::admin_v2::Unstoppable;
+use meridian_client::proto::documents::SAFE_VALUE;
 use meridian_client::proto::formats::PINS_STATE_VERSION;
 
 use super::environments;
@@ -14,7 +16,7 @@ use super::status::{histories, status_error};
 use crate::exit;
 use crate::global::Global;
 use crate::output::{Exit, Output};
-use crate::text::{clean, now_ms};
+use crate::text::{self, clean, now_ms};
 use crate::view::{OutputFormat, View};
 
 /// Prints the cluster's diagnoses. Exits with `UNHEALTHY` if an operator must act. Needs a tokio runtime.
@@ -38,9 +40,10 @@ async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
         return show(diagnoses, output);
     }
     let (old_state_version, described) =
-        tokio::join!(environments::old_state_version(&client), client.describe_cluster());
+        tokio::join!(environments::old_state_version(&client), client.describe_cluster_with_flags());
     match described {
-        Ok(described) => {
+        Ok(mut described) => {
+            described.unstoppable.take().and_then(unstoppable).into_iter().for_each(|it| diagnoses.add(it));
             Outlook::from(described).diagnoses(now_ms()).into_iter().for_each(|it| diagnoses.add(it))
         }
         Err(error) => {
@@ -52,6 +55,22 @@ async fn examine(global: &Global, output: Output) -> Result<(), Exit> {
         diagnoses.add(unfinished_upgrade(version));
     }
     show(diagnoses, output)
+}
+
+fn unstoppable(counted: Unstoppable) -> Option<Message> {
+    let Unstoppable {
+        flag_count, environment_count, most_in, unchecked_environment_count: unchecked, ..
+    } = counted;
+    let flags = text::counted(flag_count as usize, "flag");
+    let environments = text::counted(environment_count as usize, "environment");
+    let rest = if unchecked > 0 {
+        format!("; {unchecked} more environments are not checked")
+    } else {
+        String::new()
+    };
+    let seen = format!("{flags} in {environments} cannot be stopped without a value{rest}");
+    let advice = format!("declare a {SAFE_VALUE} in each flag that `meridian flag list {most_in}` marks");
+    (flag_count > 0).then(|| warning("stops", seen, advice, "stop.md#the-safe-value"))
 }
 
 fn unfinished_upgrade(state_version: u32) -> Message {

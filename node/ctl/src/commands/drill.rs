@@ -13,7 +13,6 @@ mod plan;
 mod probes;
 mod report;
 
-use std::io::{self, IsTerminal as _, Write as _};
 use std::time::Duration;
 
 use meridian_api::views::is_running;
@@ -28,6 +27,7 @@ use super::rollout::status::next_policy;
 use super::status::POLL_INTERVAL;
 use crate::error::CommandError;
 use crate::exit;
+use crate::input;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::{millis, now_ms, span};
@@ -228,18 +228,7 @@ fn confirm(
     if agreed {
         return Ok(());
     }
-    if !io::stdin().is_terminal() {
-        return Err(CommandError::local("nothing was done: there is no terminal to confirm on")
-            .hint("`--yes` begins immediately"));
-    }
-    let _ = write!(io::stderr(), "This is done to the live cluster. Begin? [y/N] ");
-    let mut answer = String::new();
-    let read = io::stdin().read_line(&mut answer);
-    if read.is_ok() && matches!(answer.trim(), "y" | "Y" | "yes") {
-        Ok(())
-    } else {
-        Err(CommandError::local("nothing was done: you did not agree"))
-    }
+    input::confirm("This is done to the live cluster. Begin?", "`--yes` begins immediately")
 }
 
 /// One drill, from its first lease on.

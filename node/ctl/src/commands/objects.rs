@@ -10,6 +10,7 @@ mod questions;
 mod ramp;
 mod try_user;
 
+use clap::builder::Resettable;
 use clap::{Args, Subcommand};
 use meridian_api::views::is_running;
 use meridian_client::Client;
@@ -111,19 +112,21 @@ pub enum ObjectCommand {
     Disable(Named),
     /// The kill switch: give every user the safe value of these flags, until `meridian flag resume`
     ///
-    /// The safe value is the flag's `meridianSafeValue`, or false for an on/off flag. For other flags the cluster has
-    /// to guess, and the command warns you. The flag stays stopped through later publishes, rollbacks and mirror
-    /// updates. Under a rollout policy, add --now to skip the stages.
+    /// The stop reaches all regions immediately, also during a rollout, and lasts through later publishes, rollbacks
+    /// and mirror updates. The safe value is the flag's `meridianSafeValue`, or false for an ordinary on/off flag.
+    /// For any other flag, name the value. --now and --queue make no difference.
     #[command(after_help = examples!(
-        "meridian flag stop shop/live checkout --now --reason 'INC-812: charges twice'",
-        "meridian flag stop shop/live maintenance --value true --now --reason INC-813",
-        "meridian flag stop shop/app features.checkout --now --reason INC-814"
+        "meridian flag stop shop/live checkout --reason 'INC-812: charges twice'",
+        "meridian flag stop shop/live discount --value 5",
+        "meridian flag stop shop/app features.checkout"
     ))]
+    #[command(mut_arg("now", |now| now.requires(Resettable::Reset).hide_short_help(true)))]
+    #[command(mut_arg("queue", |queue| queue.hide_short_help(true)))]
     Stop {
         #[command(flatten)]
         named: Named,
-        /// The variant or the JSON that every user gets, instead of the flag's safe value
-        #[arg(long)]
+        /// What every user gets instead of the flag's safe value: a variant, or any value of the flag's type
+        #[arg(long, allow_negative_numbers = true)]
         value: Option<String>,
     },
     /// End the kill switch of these flags, and serve their latest definitions again

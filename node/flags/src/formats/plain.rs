@@ -51,6 +51,8 @@ static STOPPING: Stopping = Stopping {
     gives: |entry| switch::get(Type::Entry, entry).map(|is_on| SafeValue::unnamed(&is_on.to_string())),
     safe_value: |_, _| Some(SafeValue::unnamed("false")),
     named_value: |_, word| SafeValue::of_switch(word),
+    other_value: |_, _| None,
+    needs_record: false,
     force,
     unwrap: |entry| entry.text().to_owned(),
     rules_member: None,

@@ -35,6 +35,10 @@ pub(crate) struct Stopping {
     pub(crate) safe_value: fn(Type, Node<'_>) -> Option<SafeValue>,
     /// The value for an operator's word. The error continues "name" with the choices.
     pub(crate) named_value: fn(Node<'_>, &str) -> Result<SafeValue, String>,
+    /// The value for a word that is none of those choices, if it has the object's type.
+    pub(crate) other_value: fn(Node<'_>, &str) -> Option<SafeValue>,
+    /// A stop would look like an author's switch, so it always leaves a record. Plain JSON has no space for one.
+    pub(crate) needs_record: bool,
     /// `None` if the object cannot give this value.
     pub(crate) force: fn(&mut Forcing<'_>, &SafeValue) -> Option<()>,
     /// Takes back what `force` does without a record.

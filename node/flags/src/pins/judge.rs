@@ -48,8 +48,6 @@ pub struct WholeWrite<'a> {
     pub maker: &'a Maker,
     /// The document that a kept object comes from.
     pub keeps_from: Option<&'a Arc<Index>>,
-    /// The write replaces the running rollout, so all regions first get the settled document.
-    pub replaces: bool,
 }
 
 /// An object that a write names.
@@ -106,7 +104,15 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     let mut ruling = Ruling::default();
     for (_, pin) in &stops {
         let stop = over_sent.get(&pin.id).cloned().or_else(|| held(sent, pin));
-        let published = recorded(&pin.id).unwrap_or_else(|| published_in(sent, &pin.id, stop.as_deref()));
+        let published =
+            match recorded(&pin.id).unwrap_or_else(|| published_in(sent, &pin.id, stop.as_deref())) {
+                // A file that was saved from `meridian get` has the form of the stop, which no author has written.
+                Published::Forced if writer.origin != Origin::Mirror => match last_published(pin) {
+                    Published::Absent => Published::On,
+                    earlier => earlier,
+                },
+                published => published,
+            };
         ruling.published.push((pin.id.clone(), published));
     }
     stop_hits.retain_mut(|PinHit { pin, effect, .. }| {
@@ -145,7 +151,7 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     // Off wins over what a pin keeps, too.
     off_at_source.extend(keep_off_at_source(writer, pins, write, &mut next));
     ruling.off_at_source = Vec::from_iter(off_at_source);
-    // An object that is kept as it was may lack a stop that has not passed its stages.
+    // An object that is kept as it was may lack its stop.
     next = in_force.force(&next).map_or(next, Arc::new);
     hits.extend(stop_hits);
     hits.sort_by_key(|hit| hit.number);
@@ -156,7 +162,6 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         if let [settled, _] = served[..] {
             let is_pinned = write.makes.is_some() || writer.reminds(write.maker);
             ids.extend(is_pinned.then(|| changed_ids(settled, &next)).into_iter().flatten().map(|it| it.id));
-            ruling.settled = write.replaces.then(|| in_force.in_version(settled).force(settled)).flatten();
         }
         let steps: Vec<_> = served.iter().map(|old| Step { old, new: &next }).collect();
         let below = write.makes.map(|_| StepsBelow::new(&stops, &steps));
@@ -276,7 +281,9 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
             // A source that had the flag off before the stop has decided nothing, and may still launch it.
             _ if holds && writer.origin == Origin::Mirror && !pin.was_off_at_source => Some(Effect::Adopted),
             _ if misses && mode != PinMode::Warn => Some(Effect::Kept),
-            // The settled document lacks only a stop that came with this rollout.
+            // The flag goes with its rollout, and its stop waits until it returns.
+            _ if writer.takes_rollout_back() && sent.counterpart(&pin.id).is_none() => None,
+            // The settled document lacks only a stop that 0.6.0 has sent through the stages.
             _ if writer.takes_rollout_back() => (!holds).then_some(Effect::Undone),
             PinMode::Warn if holds || !writer.keeps => as_switch,
             _ if holds => None,

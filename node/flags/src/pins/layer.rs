@@ -46,7 +46,7 @@ impl Layer<'_> {
             .iter()
             .map(|(id, change)| match change {
                 Change::Force(stop) if !planted("one-stop-for-both-versions") => {
-                    (id.clone(), Change::Force(Arc::new(self.own_stop(id, stop))))
+                    (id.clone(), Change::Force(Arc::new(stop.in_version(served, id))))
                 }
                 _ => (id.clone(), self.unmarked(id, change).unwrap_or_else(|| change.clone())),
             })
@@ -130,15 +130,6 @@ impl Layer<'_> {
         Ok(Layered { new, warnings, published })
     }
 
-    /// A stop may come from the other version of a rollout. A flag that cannot give its value gives its own safe one.
-    fn own_stop(&self, id: &Id, stop: &Stop) -> Stop {
-        let stop = stop.in_version(self.served, id);
-        if stop_of(self.pins, id).is_some() || stop.fits(self.served, id) {
-            return stop;
-        }
-        Stop::new(self.served, id, None).ok().flatten().unwrap_or(stop)
-    }
-
     fn has_read(&self, id: &str) -> bool {
         self.based_on.zip(stop_of(self.pins, id)).is_some_and(|(read, pin)| read >= pin.version)
     }
@@ -174,6 +165,16 @@ pub fn lifted(
     stops: &[Numbered],
 ) -> Result<Arc<Index>, ObjectError> {
     lift(document, stops.iter().filter_map(|(_, pin)| Some((&pin.id, pin.published_at(version)?))))
+}
+
+/// An earlier document without the stops of these flags, which have been resumed since. Each gets the switch that it has in
+/// `newest`, because its pin no longer tells how it was published.
+pub fn resumed(document: &Arc<Index>, ids: &[Id], newest: &Index) -> Result<Arc<Index>, ObjectError> {
+    let flags = ids.iter().filter_map(|id| {
+        document.get(id)?.enabled?;
+        Some((id, if newest.get(id)?.enabled? { Published::On } else { Published::Off }))
+    });
+    lift(document, flags)
 }
 
 fn lift<'a>(

@@ -1,4 +1,4 @@
-//! Makes the pins of a write. A bound leaves objects unpinned, and never stops the write.
+//! Makes the pins of a write. A bound leaves objects unpinned, and the leader refuses the write if one is a stop.
 
 use std::collections::BTreeSet;
 
@@ -51,7 +51,9 @@ pub struct NewPins {
 impl NewPins {
     /// Pins the switch of an object that is off after these steps, or its stop with this value.
     pub fn add_switch(&mut self, maker: &Maker, id: &Id, value: Option<&SafeValue>, steps: &[Step<'_>]) {
-        if !self.has_capacity(id) {
+        // The bound of an environment's pins limits the number of stops.
+        let is_stop_that_fits = value.is_some() && self.has_bytes_left();
+        if !is_stop_that_fits && !self.has_capacity(id) {
             return;
         }
         let was = steps.iter().map(|step| switched_on(&self.read(step.old, id), id).hash_at(&[]));
@@ -155,9 +157,11 @@ impl NewPins {
     }
 
     fn is_within_bounds(&self) -> bool {
-        self.pins.len() < MAX_NEW_PINS
-            && self.size_bytes < MAX_NEW_PINS_BYTES
-            && self.read_bytes < MAX_READ_BYTES
+        self.pins.len() < MAX_NEW_PINS && self.has_bytes_left()
+    }
+
+    fn has_bytes_left(&self) -> bool {
+        self.size_bytes < MAX_NEW_PINS_BYTES && self.read_bytes < MAX_READ_BYTES
     }
 
     fn read(&mut self, index: &Index, id: &str) -> ObjectValue {

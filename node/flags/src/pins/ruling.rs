@@ -16,8 +16,6 @@ pub struct Ruling {
     pub new: NewPins,
     /// The document to release instead of the sent one.
     pub kept: Option<Arc<Index>>,
-    /// The settled document with the stops of the rollout that the write replaces.
-    pub settled: Option<Index>,
     /// How the released document differs from the newest one, if the two were compared.
     pub changed: Option<Vec<ChangedId>>,
     /// How the sent document has each stopped flag.

@@ -33,10 +33,6 @@ impl Stops {
         Self(self.0.iter().map(|(id, stop)| (id.clone(), over(id, stop))).collect())
     }
 
-    pub(super) fn in_version(&self, served: &Index) -> Self {
-        Self(self.0.iter().map(|(id, stop)| (id.clone(), Arc::new(stop.in_version(served, id)))).collect())
-    }
-
     pub fn get(&self, id: &str) -> Option<&Arc<Stop>> {
         self.0.get(id)
     }
@@ -76,9 +72,8 @@ pub(super) fn is_dormant(served: &[&Index], pin: &Pin) -> bool {
 /// The stop of a pin whose value no served document has. That may be the flag's safe value, or short enough for the pin.
 pub(super) fn remade(document: &Index, pin: &Pin) -> Option<Arc<Stop>> {
     let pinned = pin.stop.as_ref()?;
-    let mut stops = [None, Some(&*pinned.shown)]
-        .into_iter()
-        .filter_map(|named| Stop::new(document, &pin.id, named).ok()?);
+    let safe = Stop::new(document, &pin.id, None).ok()?;
+    let mut stops = safe.into_iter().chain(Stop::named(&[document], &pin.id, &pinned.shown));
     stops.find(|stop| stop.value.digest() == pinned.value).map(Arc::new)
 }
 

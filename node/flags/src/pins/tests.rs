@@ -177,7 +177,6 @@ fn publish_keeping(
         makes: None,
         maker: &maker(Origin::Publish, false),
         keeps_from: served.first(),
-        replaces: false,
     };
     let ruling = judge(&writer, pins, Write::Document(write));
     (ruling.kept.unwrap(), ruling.hits.iter().map(|hit| hit.effect).collect())

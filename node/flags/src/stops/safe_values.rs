@@ -19,7 +19,7 @@ pub fn removed_safe_values(old: &Index, new: &Index) -> Option<Finding> {
     let first = Shown(&removed.next()?.id);
     let others = Some(removed.count()).filter(|more| *more > 0).map(|more| format!(" and of {more} more"));
     let text = format!(
-        "this removes the {SAFE_VALUE} of {first}{}, so `flag stop` may give another value: put that field back",
+        "this removes the {SAFE_VALUE} of {first}{}, so `flag stop` may need a value, or give another one: put that field back",
         others.unwrap_or_default()
     );
     Some(Finding::warning(rule::STOP_SAFE_VALUE, text))

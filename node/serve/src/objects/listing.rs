@@ -8,6 +8,7 @@ use std::sync::Arc;
 use meridian_flags::objects::{self, Id, Index, Object, Type};
 use meridian_flags::rule_model::Reach;
 use meridian_flags::rules;
+use meridian_flags::stop_values::needs_value;
 use meridian_model::facts::ObjectEdit;
 use meridian_model::{Digest, Format, Release};
 use meridian_proto::admin::{self, ListObjectsResponse};
@@ -35,6 +36,7 @@ pub struct Row {
     pub summary: String,
     reach: &'static str,
     description: String,
+    needs_stop_value: bool,
     /// The name and the description in lowercase.
     searched: String,
 }
@@ -55,6 +57,7 @@ impl Row {
                 summary: value.unwrap_or_default(),
                 reach: "",
                 description: String::new(),
+                needs_stop_value: false,
                 searched: object.name().to_lowercase(),
             };
         };
@@ -66,6 +69,7 @@ impl Row {
             name: brief.name,
             summary: brief.summary,
             description: brief.description,
+            needs_stop_value: needs_value(index, object),
         }
     }
 
@@ -76,6 +80,7 @@ impl Row {
         additions.summary.clone_from(&self.summary);
         self.reach.clone_into(&mut additions.reach);
         additions.description.clone_from(&self.description);
+        additions.needs_stop_value = self.needs_stop_value;
         additions.stopped = object.is_stopped;
         additions
     }

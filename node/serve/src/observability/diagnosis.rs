@@ -70,7 +70,7 @@ impl Subject {
             Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
             Self::Pauses => ("pauses", "doctor.md#pauses"),
             Self::Policies => ("policies", "add-and-remove-a-region.md"),
-            Self::Restore => ("restore", "restore-a-backup.md#5-repeat-what-was-lost"),
+            Self::Restore => ("restore", "restore-a-backup.md#5-reconcile"),
             Self::Denials => ("denials", "doctor.md#denials"),
             Self::Rejections => ("rejections", "alerts/MeridianConfigRejected.md"),
         }

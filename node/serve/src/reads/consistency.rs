@@ -252,8 +252,8 @@ impl ConsistencyChecker {
     /// Says when a running rollout brings this version here. An edge does not know the stages.
     fn outlook(&self, least: Version, at: &EnvironmentRef, home: Option<&Name>) -> Option<String> {
         let view = self.replica.catalog().view();
-        let held_back = home.filter(|home| view.held_back(at, home).is_some());
-        let region = held_back.unwrap_or(self.replica.catalog().region());
+        let other_region = home.filter(|home| view.of_other_region(at, home).is_some());
+        let region = other_region.unwrap_or(self.replica.catalog().region());
         let newest =
             view.directory.environment(at).filter(|it| it.staged.is_some() && it.head >= least)?.head;
         let when = match view.directory.running_rollout(at).filter(|running| !running.waits_for_operator()) {
@@ -262,7 +262,7 @@ impl ConsistencyChecker {
             }
             None => "a later stage of its rollout".to_owned(),
         };
-        let whose = if held_back.is_some() { "the client's" } else { "this" };
+        let whose = if other_region.is_some() { "the client's" } else { "this" };
         Some(format!(": {whose} region gets version {newest} in {when}"))
     }
 

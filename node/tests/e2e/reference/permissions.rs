@@ -98,6 +98,7 @@ const VARIANTS: &[(&str, &str, Fields)] = &[
     ("SetRolloutPolicy", "as a dry run", &[("validate_only", "1")]),
     ("Undelete", "of a project", &[("environment", ABSENT)]),
     ("Write", "as a dry run", &[("options", ""), ("mode", "1")]),
+    ("Write", "as a reconciliation", &[("reconciliation", "")]),
 ];
 
 const ABSENT: &str = "-";

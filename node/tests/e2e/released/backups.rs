@@ -28,6 +28,14 @@ fn backup_of_each_release_restores_whole() {
             .says(&["PAUSED: restore paused the rollout of shop/live"]);
         let doctor = bench.cluster.meridian(&["doctor"]).stdout;
         assert!(doctor.contains("`meridian rollout resume shop/live --reason TEXT`"), "{doctor}");
+        // The version of the waiver must not displace the oldest one of a short history.
+        if record.is_since([0, 4, 0]) {
+            let kept = since_0_4_0::NEWEST - since_0_4_0::OLDEST + 2;
+            for project in since_0_4_0::PROJECTS {
+                bench.run(&format!("env set {project}/history --keep-releases {kept}")).ok();
+            }
+        }
+        bench.run("reconcile --waive --yes").ok();
         go_on(&bench, &edge);
         if record.is_since([0, 2, 0]) {
             since_0_2_0::resume(&bench);

@@ -145,6 +145,7 @@ const COMMANDS_SINCE_0_4_0: &[(&str, i32)] = &[
     ("flag resume maps/nested features.cart --wait", 0),
     ("rollout use maps/nested slow", 0),
     ("flag stop maps/nested features.cart", 0),
+    ("flag resume maps/nested features.cart", 0),
     ("rollout pause maps/nested --reason why", 0),
     ("status", 0),
 ];

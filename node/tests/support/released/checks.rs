@@ -98,6 +98,10 @@ fn assert_contains(now: &Value, then: &Value, path: &str) {
         (Value::String(now), Value::String(then)) if is_description(path) => {
             assert_eq!(now.split(':').next(), then.split(':').next(), "{path}");
         }
+        // From 0.7.0 on, stops skip the stages under every policy.
+        (Value::String(now), Value::String(then)) if path.ends_with(".switches") && then == "staged" => {
+            assert_eq!(now, "stops", "{path}");
+        }
         // The console shows this sentence, which 0.6.0 has reworded.
         (Value::String(now), Value::String(then)) if path.ends_with(".form.rest") => {
             assert_eq!(

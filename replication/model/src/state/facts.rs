@@ -6,13 +6,10 @@ use meridian_proto::formats::STOPS_STATE_VERSION;
 use super::fleet::By;
 use super::{Changes, Directory, State};
 use crate::command::{Amendment, Command, Mutation};
-use crate::facts::{Action, Facts, Origin};
+use crate::facts::{Action, Facts, MAX_ACTIONS, Origin};
 use crate::ids::{EnvironmentRef, Version};
 use crate::outcome::{Outcome, Refusal};
 use crate::rollout::RolloutState;
-
-/// A release records this many stops and resumes, which is as many as an answer describes.
-const MAX_ACTIONS: usize = 20;
 
 impl Directory {
     /// The first flags that a write stops, and then those that it resumes. Call it before the write is applied.

@@ -40,6 +40,18 @@ impl Directory {
         }
     }
 
+    /// Whether a restore or a recovery has set the version floor of this environment. Purging a name sets one too.
+    pub fn was_restored(&self, environment: &Environment) -> bool {
+        let floor = self.version_floor();
+        floor > 0 && (floor..=floor + 1).contains(&environment.version_floor)
+    }
+
+    /// Whether the leader refuses new versions, because they could lift a lost stop. See [`State::lock_restored`].
+    pub fn is_locked(&self, at: &EnvironmentRef) -> bool {
+        self.environment(at)
+            .is_some_and(|it| it.head > 0 && it.is_cut() && it.version_floor > self.version_floor())
+    }
+
     pub fn release_before(&self, at: &EnvironmentRef, version: Version) -> Option<&Arc<Release>> {
         self.releases(at, 0..version).next_back()
     }
@@ -99,6 +111,21 @@ impl State {
             self.put_environment(at.clone(), environment, changes);
         }
         Outcome::Done
+    }
+
+    /// Locks each environment that has a version, until it gets the next one. Only `restore` and `recover` call this, after
+    /// [`Mutation::SkipVersions`](crate::Mutation::SkipVersions) and before they write their snapshot.
+    ///
+    /// The lock is a floor one above the cluster's. A field of its own would need a new state version, and a recovery must
+    /// not wait until all nodes and edges are upgraded.
+    pub fn lock_restored(&mut self) {
+        let before = self.directory.clone();
+        let version_floor = before.version_floor() + 1;
+        for (at, environment) in before.environments().filter(|(_, it)| it.head > 0 && it.is_cut()) {
+            let last_time_ms = environment.last_time_ms.max(version_floor);
+            let locked = Environment { version_floor, last_time_ms, ..environment.clone() };
+            self.put_environment(at.clone(), locked, &mut Changes::default());
+        }
     }
 
     pub(super) fn keep_releases(

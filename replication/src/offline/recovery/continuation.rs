@@ -34,7 +34,7 @@ impl Continuation {
     pub(super) fn after(applied: &AppliedState, min_version: u64) -> Self {
         let directory = applied.state.directory();
         let known =
-            [directory.highest_version(), directory.clock_ms().unwrap_or(0), directory.version_floor()];
+            [directory.highest_version(), directory.clock_ms().unwrap_or(0), directory.version_floor() + 1];
         Self::above(
             known.into_iter().fold(applied.index() / REVISIONS_PER_MS, u64::max),
             now_ms().max(min_version),
@@ -51,8 +51,8 @@ impl Continuation {
         LogId { leader_id: LeaderId { term, node_id }, index: self.revision }
     }
 
-    /// Skips the lost versions and writes `note` to the journal. Ends all drains, because the only node must
-    /// serve.
+    /// Skips the lost versions, locks the environments, and writes `note` to the journal. Ends all drains, because the only
+    /// node must serve.
     pub(super) fn apply(self, applied: &mut AppliedState, actor: &str, note: &str) {
         let nodes: Vec<u64> = applied.state.directory().fleet().drained().collect();
         let undrain = (!nodes.is_empty()).then_some(Mutation::Drain { nodes, undrain: true });
@@ -62,6 +62,7 @@ impl Continuation {
         for mutation in [raise, skip, note].into_iter().chain(undrain) {
             applied.state.apply(Command::by_cluster(actor, mutation, now_ms()));
         }
+        applied.state.lock_restored();
     }
 }
 

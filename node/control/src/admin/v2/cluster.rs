@@ -14,6 +14,7 @@ use meridian_serve::tls::validity::{SOON, warning_time};
 use tokio::time::Instant;
 use tonic::Status;
 
+use super::unstoppable;
 use crate::admin::caller::Caller;
 use crate::admin::last_use::get_last_use;
 use crate::admin::objects::stored_document;
@@ -40,7 +41,7 @@ const MAX_SHORT_LIFE: Duration = Duration::from_secs(86_400);
 /// Works on a node that is not ready too, as the cluster's status does.
 pub(super) async fn describe_cluster(
     caller: &Caller,
-    _: DescribeClusterRequest,
+    request: DescribeClusterRequest,
 ) -> Result<DescribeClusterResponse, Status> {
     let mut expiring = expiring(caller, now_ms());
     let mut response = DescribeClusterResponse::default();
@@ -52,6 +53,9 @@ pub(super) async fn describe_cluster(
         add_last_use(caller, &mut expiring),
         add_faults(caller, &mut response)
     );
+    if request.count_unstoppable {
+        response.unstoppable = Some(unstoppable::count(caller).await);
+    }
     expiring.sort_by_key(|credential| credential.last_used_at_ms.is_none());
     expiring.truncate(MAX_EXPIRING);
     response.expiring = expiring;

@@ -1,5 +1,6 @@
 //! Lists and amends the pins, the queues and the settings of environments.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_model::bounds::{MAX_PINS, MAX_RELEASES, MIN_KEPT_RELEASES};
@@ -46,7 +47,9 @@ pub(super) async fn list_environments(
     }
     // Leaves out those that have only a source or a setting, because `status` must not describe every environment.
     let pinned = directory.pinnings().filter(|(_, it)| it.counter > 0 || it.mode != PinMode::Default);
-    Ok(with_news(directory, pinned.map(|(at, _)| at).filter(is_visible)))
+    let locked = directory.environments().map(|(at, _)| at).filter(|at| directory.is_locked(at));
+    let listed: BTreeSet<_> = pinned.map(|(at, _)| at).chain(locked).collect();
+    Ok(with_news(directory, listed.into_iter().filter(is_visible)))
 }
 
 pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<AmendResponse, Status> {
@@ -109,7 +112,7 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
     Ok(response)
 }
 
-/// Lists those of the environments that have a source, a pin mode, pins, a queue or a setting.
+/// Lists those of the environments that have a source, a pin mode, pins, a queue, a setting or a lock.
 pub(super) fn with_news<'a>(
     directory: &Directory,
     environments: impl Iterator<Item = &'a EnvironmentRef>,
@@ -121,6 +124,7 @@ pub(super) fn with_news<'a>(
             || it.queued_count > 0
             || it.large_documents
             || it.kept_releases > 0
+            || it.locked
     };
     let mut response = ListEnvironmentsResponse::default();
     response.state_version = directory.state_version();
@@ -151,6 +155,7 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     message.project = at.project.to_string();
     message.environment = at.environment.to_string();
     message.set_source(wire::origin(pinning.source));
+    message.locked = directory.is_locked(at);
     message.set_pin_mode(match pinning.mode {
         PinMode::Default => pb::PinMode::Unspecified,
         PinMode::Strict => pb::PinMode::Strict,
@@ -169,6 +174,6 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
 pub(super) fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     let mut message = environment(directory, at);
     message.pins = directory.listed_pins(at).map(|pin| wire::pin(pin)).collect();
-    message.queue = directory.queue(at).map(|(_, change)| wire::queued(directory, at, change)).collect();
+    message.queue = directory.queue(at).map(|(_, change)| wire::queued(change)).collect();
     message
 }

@@ -1,14 +1,13 @@
 //! Converts origins, pins and queued changes from the model to the contract.
 
 use meridian_flags::pins::{Effect, PinHit};
+use meridian_model::RequestId;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin};
 use meridian_model::queue::QueuedChange;
-use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, RequestId};
 use meridian_proto::admin_v2 as pb;
 
-use crate::writes::{describe_pin, describe_queued, waits_for_operator};
+use crate::writes::{describe_pin, describe_queued};
 
 pub(super) fn origin(origin: Option<Origin>) -> pb::Origin {
     match origin {
@@ -56,13 +55,13 @@ pub(super) fn pin_hit(hit: &PinHit) -> pb::MetPin {
     message
 }
 
-pub(super) fn queued(directory: &Directory, at: &EnvironmentRef, change: &QueuedChange) -> pb::QueuedChange {
+pub(super) fn queued(change: &QueuedChange) -> pb::QueuedChange {
     let mut message = pb::QueuedChange::default();
     message.ids = change.objects.iter().map(|object| object.id.to_string()).collect();
     message.by.clone_from(&change.by);
     message.message = describe_queued(change);
     message.time_ms = change.time_ms;
-    message.is_paused = waits_for_operator(directory, at, change);
+    message.is_paused = change.is_paused;
     message.ticket = ticket(change.ticket);
     message
 }

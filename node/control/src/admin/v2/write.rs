@@ -16,7 +16,8 @@ use crate::admin::caller::Caller;
 use crate::admin::change::parse_request_id;
 use crate::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to, submit};
 use crate::writes::{
-    Effect, ListChange, Mode, NamedChange, Options, Pace, Receipt, To, What, WhenBusy, Write,
+    Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Options, Pace, Receipt, Route, To, What,
+    WhenBusy, Write,
 };
 
 pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<WriteResponse, Status> {
@@ -50,12 +51,25 @@ fn what(given: Option<write_request::What>) -> Result<What, Status> {
             What::Rollback(to(Some(abort.version).filter(|version| *version > 0)))
         }
         Some(Given::List(list)) => What::List(list.name.parse().map_err(invalid_list)?, list_change(list)?),
+        Some(Given::Reconciliation(reconciliation)) => What::Reconciliation(lost_document(reconciliation)?),
         Some(_) | None => {
             return Err(Status::invalid_argument(
                 "the write is empty: set document, objects, rollback, abort or list",
             ));
         }
     })
+}
+
+fn lost_document(given: pb::Reconciliation) -> Result<Option<LostDocument>, Status> {
+    if given.waive == given.source.is_some() {
+        return Err(Status::invalid_argument(
+            "a reconciliation has either a source or waive: set one of them",
+        ));
+    }
+    let Some(source) = given.source else { return Ok(None) };
+    let format = (!source.format.is_empty()).then(|| known_format(Format::from_name(&source.format)));
+    let version = (given.source_version > 0).then_some(given.source_version);
+    Ok(Some(LostDocument { format: format.transpose()?, version, content: source.content }))
 }
 
 pub(super) fn first_format(objects: &pb::Objects) -> Result<Option<Format>, Status> {
@@ -149,6 +163,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         keep_pins: given.keep_pins,
         allow_new_environment: given.allow_new_environment,
         is_automatic: given.automatic,
+        is_from_queue: false,
     })
 }
 
@@ -178,6 +193,23 @@ fn response(answer: Receipt) -> WriteResponse {
         Effect::Queued(_) => pb::Effect::Queued,
         Effect::Aborted => pb::Effect::Aborted,
         Effect::ListChanged(_) => pb::Effect::ListChanged,
+    });
+    response.set_kind(match answer.kind {
+        None => pb::WriteKind::Unspecified,
+        Some(Kind::Stop) => pb::WriteKind::Stop,
+        Some(Kind::Resume) => pb::WriteKind::Resume,
+        Some(Kind::Switch) => pb::WriteKind::Switch,
+        Some(Kind::Edit) => pb::WriteKind::Edit,
+        Some(Kind::Document) => pb::WriteKind::Document,
+        Some(Kind::Rollback) => pb::WriteKind::Rollback,
+        Some(Kind::List) => pb::WriteKind::List,
+        Some(Kind::Reconciliation) => pb::WriteKind::Reconciliation,
+    });
+    response.set_route(match answer.route {
+        None => pb::Route::Unspecified,
+        Some(Route::Immediate) => pb::Route::Immediate,
+        Some(Route::Staged) => pb::Route::Staged,
+        Some(Route::Queued) => pb::Route::Queued,
     });
     if let Effect::Queued(queued) = answer.effect {
         let message = response.queued.insert(pb::Queued::default());

@@ -57,10 +57,11 @@ impl Alert {
 }
 
 /// Grafana fires such an alert with the rule's own labels and summary, although it says nothing about the flag. By
-/// default it has one of these names. A rule that is set to alert in these cases keeps its name, and gets the annotation.
+/// default it has one of these names, or for a provisioned rule the reason `Error`. The reason `NoData` is never a default:
+/// the rule's owner has chosen that silence is a fault.
 fn is_about_its_query(alert: &Value) -> bool {
     matches!(alert["labels"]["alertname"].as_str(), Some("DatasourceNoData" | "DatasourceError"))
-        || matches!(alert["annotations"]["grafana_state_reason"].as_str(), Some("NoData" | "Error"))
+        || alert["annotations"]["grafana_state_reason"] == "Error"
 }
 
 /// `None` for a body that is broken or too large. That is read to its end too, so that the sender gets the answer.
@@ -130,9 +131,9 @@ mod tests {
             alert.ok().map(|alert| (alert.reason, alert.began_ms))
         };
         let (real, resolved) = (alert("firing", "Errors", "", 1), alert("resolved", "Errors", "", 3));
-        for (name, state) in
-            [("DatasourceNoData", ""), ("DatasourceError", ""), ("Slow", "NoData"), ("Slow", "Error")]
-        {
+        let chosen = alert("firing", "NoOrders", "NoData", 2);
+        assert_eq!(read(&[&chosen]), Some(("alert NoOrders: firing".to_owned(), Some(2_000))));
+        for (name, state) in [("DatasourceNoData", "NoData"), ("DatasourceError", ""), ("Slow", "Error")] {
             let query = alert("firing", name, state, 2);
             assert_eq!(read(&[&query]), None, "{query}");
             assert_eq!(read(&[&query, &resolved]), None, "{query}");

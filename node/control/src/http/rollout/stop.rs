@@ -1,5 +1,6 @@
 //! `action=stop`: an alert stops a flag, with or without a rollout. No alert resumes one.
 
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meridian_api::views;
@@ -7,7 +8,7 @@ use meridian_proto::admin_v2::options::Pace;
 use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{Edit, HistoryRequest, Objects, WhenBusy, WriteRequest};
 use serde_json::{Value, json};
-use tonic::Status;
+use tonic::{Code, Status};
 
 use super::alert::Alert;
 use crate::console::Session;
@@ -19,9 +20,21 @@ pub(super) struct Flag {
     pub(super) project: String,
     pub(super) environment: String,
     pub(super) id: String,
+    pub(super) value: Option<String>,
 }
 
 pub(super) async fn stop(session: &Session, flag: Flag, alert: Alert) -> Result<Value, Status> {
+    let environment = format!("{}/{}", flag.project, flag.environment);
+    send(session, flag, alert).await.inspect_err(|status| {
+        // The sender repeats the webhook after other failures. It only logs a refusal, and nobody reads that log.
+        if !matches!(status.code(), Code::Unavailable | Code::DeadlineExceeded | Code::ResourceExhausted) {
+            tracing::error!(environment, reason = status.message(), "the stop of an alert was refused");
+            session.caller.writes().interventions().refused_stops.fetch_add(1, Ordering::Relaxed);
+        }
+    })
+}
+
+async fn send(session: &Session, flag: Flag, alert: Alert) -> Result<Value, Status> {
     // Senders repeat an alert until it is resolved, which may be long after the correction.
     if let Some(began_ms) = alert.began_ms
         && last_resume_ms(session, &flag).await.is_some_and(|resumed_ms| began_ms < resumed_ms)
@@ -31,6 +44,7 @@ pub(super) async fn stop(session: &Session, flag: Flag, alert: Alert) -> Result<
     let mut edit = Edit::default();
     edit.id = flag.id;
     edit.active = Some(false);
+    edit.value = flag.value;
     let mut objects = Objects::default();
     objects.edits = vec![edit];
     let mut asked = WriteRequest::default();
@@ -41,7 +55,7 @@ pub(super) async fn stop(session: &Session, flag: Flag, alert: Alert) -> Result<
     let options = asked.options.get_or_insert_default();
     options.reason = alert.reason;
     options.automatic = true;
-    // Such a token stops as fast as the policy allows.
+    // A leader of 0.6.0 stages a stop without `now`, which it refuses to such a token. A newer one ignores both options.
     if session.caller.operator.is_policy_only() {
         options.set_when_busy(WhenBusy::Queue);
     } else {

@@ -62,7 +62,7 @@ async fn compare(attempt: &Attempt<'_>, wanted: &Document) -> Result<Carried, Wr
     let (Ok([settled, newest]), Ok(wanted)) = (served, documents.index(wanted).await?) else {
         return Ok(Carried::default());
     };
-    let pins = attempt.stop_pins();
+    let pins = attempt.pins().stops();
     let work = move || {
         let compass = Compass::new(&pins);
         let is_taken_back = |id: &Id| {

@@ -10,10 +10,10 @@ use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
 
 use crate::writes::attempt::Attempt;
-use crate::writes::{Author, NamedChange, WriteError};
+use crate::writes::{NamedChange, WriteError};
 
 /// A name that fits no flag stays as it is, so that the write is refused for it.
-pub(in crate::writes) async fn in_each_version(
+pub(super) async fn in_each_version(
     attempt: &Attempt<'_>,
     changes: &[NamedChange],
     served: Vec<Arc<Index>>,
@@ -28,7 +28,7 @@ pub(in crate::writes) async fn in_each_version(
     if !changes.iter().any(|named| follows_flag(&named.change)) {
         return Ok(changes);
     }
-    let is_from_queue = matches!(attempt.sender.author, Author::Cluster(_));
+    let is_from_queue = attempt.write.options.is_from_queue;
     let pins = attempt.pins().all();
     let expand = move || {
         let mut all = Vec::new();

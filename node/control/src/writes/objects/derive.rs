@@ -18,8 +18,9 @@ use meridian_replication::failpoint::planted;
 use serde_json::Value;
 
 use super::counterparts::in_each_version;
+use super::needed_values;
 use super::resumes::Resumes;
-use super::stops;
+use super::stops::StopRules;
 use crate::restored;
 use crate::writes::attempt::Attempt;
 use crate::writes::draft::{Draft, Edited};
@@ -42,6 +43,8 @@ pub(in crate::writes) struct Bases<'a> {
     pub(super) compared: Option<Version>,
     /// For a retry, what the first attempt made of `newest` and of `settled`. A resume needs them, because its pin is gone.
     pub(super) made: [Option<&'a Arc<Release>>; 2],
+    /// For a reconciliation, the document that clients have kept.
+    pub(super) lost: Option<&'a Arc<Index>>,
 }
 
 pub(in crate::writes) struct Derived {
@@ -49,9 +52,6 @@ pub(in crate::writes) struct Derived {
     pub(in crate::writes) changes: Vec<ObjectChange>,
     /// The id of each of the `changes`.
     pub(in crate::writes) ids: Vec<Id>,
-    pub(in crate::writes) is_queued: bool,
-    /// The stopped flags whose value the leader has guessed.
-    pub(super) guessed: Vec<Id>,
     /// The resumed flags that stay stopped in the settled document.
     pub(super) waiting: Vec<Id>,
     /// The resumed flags that no write has changed since their stop.
@@ -74,6 +74,8 @@ pub(super) async fn derive(
     }
     // A mirror copies its source's switch, and chooses no value.
     let forces = writer.has_stops && attempt.write.options.mirror.is_none();
+    let rules = StopRules::of(attempt);
+    let lost = bases.lost.cloned();
     let newest = match (documents.base_index(bases.newest).await?, format) {
         (Some(index), Some(format)) if format != index.format() => {
             let text = format!("{at} has the format {}, not {format}: leave the format out", index.format());
@@ -134,11 +136,16 @@ pub(super) async fn derive(
     // This future is dropped when the client leaves or its deadline passes.
     let waiting = Arc::new(());
     let call = Arc::downgrade(&waiting);
-    documents
+    let derived = documents
         .run(move || {
             // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
-            let known: Vec<&Index> =
-                [&newest].into_iter().chain(&settled).chain(&compared).map(Arc::as_ref).collect();
+            let known: Vec<&Index> = [&newest]
+                .into_iter()
+                .chain(&settled)
+                .chain(&compared)
+                .chain(&lost)
+                .map(Arc::as_ref)
+                .collect();
             let refused = |error| WriteError::Object { error, document: String::new() };
             let asked: Vec<_> = changes.iter().map(|named| named.change.clone()).collect();
             let mut staying =
@@ -162,15 +169,8 @@ pub(super) async fn derive(
             });
             let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
             let served: Vec<_> = settled.iter().chain([&newest]).map(Arc::as_ref).collect();
-            for ((id, change), asked) in changes.iter_mut().zip(&asked) {
-                if let ObjectChange::Stop(named) = asked
-                    && forces
-                {
-                    // The queue chooses the value when one version is left.
-                    let sources =
-                        if is_queued && newest.get(id).is_some() { &[&*newest][..] } else { &served };
-                    *change = stops::force(id, named.as_deref(), sources, &pins).map_err(refused)?;
-                }
+            rules.choose_values(&mut changes, &asked, &served, lost.as_deref(), &pins)?;
+            for ((id, _), asked) in changes.iter().zip(&asked) {
                 if asked.intent() == Intent::Stop
                     && !has_resumes
                     && served.iter().any(|it| it.owner(id).is_some())
@@ -202,6 +202,7 @@ pub(super) async fn derive(
                 id_lists: &id_lists,
                 is_cancelled: &|| call.strong_count() == 0,
             };
+            let is_in_newest = |id: &Id| served.last().is_some_and(|newest| newest.get(id).is_some());
             let edit = |served: &Arc<Index>,
                         version,
                         document: &String,
@@ -211,6 +212,10 @@ pub(super) async fn derive(
                     .iter()
                     .map(|(id, change)| match change {
                         Change::Resume(_) => (id.clone(), resume(id)),
+                        // A flag that only the running rollout has must reach no other region.
+                        Change::Force(_) if served.get(id).is_none() && is_in_newest(id) => {
+                            (id.clone(), Change::Resume(Resumption::NONE))
+                        }
                         _ => (id.clone(), change.clone()),
                     })
                     .collect();
@@ -262,14 +267,19 @@ pub(super) async fn derive(
             let mut draft = Draft::new(newest, settled, &changes);
             draft.explain(is_dry_run, has_two_groups);
             keys.review(&mut draft);
-            let guessed =
-                changes.iter().filter(|(_, change)| matches!(change, Change::Force(stop) if stop.is_guess));
-            let guessed = guessed.map(|(id, _)| id.clone()).collect();
+            rules.must_take_effect(&draft, &changes, &asked)?;
             let ids = changes.into_iter().map(|(id, _)| id).collect();
             let uncorrected = resumes.uncorrected(&draft.newest.new);
-            Ok(Derived { draft, ids, changes: asked, is_queued, guessed, waiting, uncorrected, publications })
+            Ok(Derived { draft, ids, changes: asked, waiting, uncorrected, publications })
         })
-        .await
+        .await;
+    match derived {
+        Err(WriteError::Conflict(Conflict::NeedsValue { doubts, others, .. })) => {
+            let ways = needed_values::ways_forward(attempt, &doubts, &others).await;
+            Err(Conflict::NeedsValue { doubts, others, ways }.into())
+        }
+        derived => derived,
+    }
 }
 
 /// The newest of the `known` documents is the first. `old` has the versions that objects are taken from.

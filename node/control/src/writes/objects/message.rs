@@ -12,8 +12,7 @@ use crate::writes::queue;
 
 pub(super) fn message(attempt: &Attempt<'_>, Derived { draft, ids, changes, .. }: &Derived) -> String {
     if !attempt.queued.is_empty() {
-        let parts =
-            attempt.queued.iter().map(|(_, change)| queue::describe_release(change, &draft.newest.old));
+        let parts = attempt.queued.iter().map(|(_, change)| queue::describe_release(change));
         let mut message = parts.collect::<Vec<_>>().join("; ");
         message.truncate(message.floor_char_boundary(MAX_TEXT_BYTES));
         return message;

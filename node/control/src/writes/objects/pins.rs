@@ -10,8 +10,8 @@ use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin};
 use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
 
-use super::stops::describe_stops;
-use super::{Derived, counterparts, guesses, resumes};
+use super::stops::{describe_stops, must_be_pinned};
+use super::{Derived, counterparts, resumes};
 use crate::writes::attempt::Attempt;
 use crate::writes::draft::Draft;
 use crate::writes::pins::PinCheck;
@@ -64,17 +64,15 @@ pub(super) async fn object_facts(
         .collect();
     let writer = pins.writer(origin);
     let all = pins.all();
-    // The queue releases a change on one version, so the two need not agree on a stop's value.
-    let is_of_newest = derived.is_queued && ids.iter().all(|id| draft.newest.new.get(id).is_some());
-    let settled = if is_of_newest { None } else { draft.settled.as_ref() };
-    let edited = settled.into_iter().chain([&draft.newest]);
-    let documents: Vec<[Arc<Index>; 2]> = edited.map(|it| [it.old.clone(), it.new.clone()]).collect();
+    let documents: Vec<[Arc<Index>; 2]> =
+        draft.documents().map(|it| [it.old.clone(), it.new.clone()]).collect();
     // It takes no turn, because a kill switch has waited for one already, and this work is smaller than that.
     let ruling = offload(move || {
         let steps: Vec<_> = documents.iter().map(|[old, new]| Step { old, new }).collect();
         judge(&writer, &all, Write::Objects { steps: &steps, named: &named })
     });
     let ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;
+    must_be_pinned(attempt, derived, &ruling.new.left_out)?;
     let pin_check = PinCheck { facts: Some(facts), ruling, ..PinCheck::default() };
     pins.refuse_pinned(&pin_check)?;
     pins.refuse_guarded(&pin_check)?;
@@ -97,7 +95,6 @@ pub(super) async fn object_facts(
     if let Some(facts) = &facts {
         describe_actions(attempt, draft, facts, receipt).await?;
     }
-    receipt.warnings.splice(..0, guesses::warnings(attempt, derived).await);
     Ok(facts)
 }
 

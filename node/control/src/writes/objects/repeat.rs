@@ -7,12 +7,11 @@ use meridian_flags::pins::Stops;
 use meridian_flags::stops::differs_only_in_switch;
 use meridian_model::state::Directory;
 use meridian_model::{Format, Outcome, Refusal, Release, Version};
-use meridian_proto::rule::STOP_PREFIX;
 use meridian_replication::Committed;
 
 use super::derive::derive;
 use super::stops::describe_stops;
-use super::{Bases, Derived, describe, prepare_objects};
+use super::{Bases, Derived, describe};
 use crate::writes::attempt::Attempt;
 use crate::writes::documents::Documents;
 use crate::writes::draft::Edited;
@@ -34,15 +33,7 @@ pub(in crate::writes) async fn repeat_objects(
         Outcome::Refused(refusal) => return Err(refusal.into()),
         Outcome::Done if attempt.write.options.when_busy == WhenBusy::Queue => {
             let head = directory.find_environment(at)?.head;
-            let mut receipt = Receipt::new(Effect::Queued(place_in_queue(attempt.write, directory)), head);
-            // A client warns of a stop that the answer does not confirm.
-            if changes.iter().any(|named| named.change.is_stop())
-                && let Ok(again) = Box::pin(prepare_objects(attempt, changes, format)).await
-            {
-                receipt.stops = again.receipt.stops;
-                receipt.warnings = again.receipt.warnings;
-                receipt.warnings.retain(|warning| warning.rule.starts_with(STOP_PREFIX));
-            }
+            let receipt = Receipt::new(Effect::Queued(place_in_queue(attempt.write, directory)), head);
             return Ok(Receipt { revision, ..receipt });
         }
         Outcome::Done | Outcome::IdListChanged { .. } => return Err(reused()),

@@ -8,6 +8,7 @@ use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, Index, SafeValue, has_other_form, resolve};
 use meridian_flags::pins::{held, stop_of};
+use meridian_flags::stops::is_inverted;
 use meridian_flags::stops::{Resumption, published_in};
 use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
@@ -19,9 +20,7 @@ use super::Derived;
 use super::stops::MAX_WARNINGS;
 use crate::writes::attempt::Attempt;
 use crate::writes::error::{Correction, as_argument};
-use crate::writes::{
-    Author, Conflict, MirrorState, Mode, NamedChange, Write, WriteError, waits_for_operator,
-};
+use crate::writes::{Author, Conflict, MirrorState, Mode, NamedChange, Write, WriteError};
 
 /// Each one holds an index in memory.
 const MAX_EARLIER_DOCUMENTS: usize = 4;
@@ -127,9 +126,7 @@ pub(super) fn refuse_ahead_of_queue(
         if change.intent() == Intent::Resume
             && stop_of(&pins, id).is_some()
             && !is_off(derived, id)
-            && queued_corrections(attempt, derived, id)
-                .iter()
-                .any(|it| !joins_queue || waits_for_operator(attempt.directory, at, it))
+            && queued_corrections(attempt, derived, id).iter().any(|it| !joins_queue || it.is_paused)
         {
             return Err(Conflict::AheadOfQueue { at: at.clone(), id: id.clone() });
         }
@@ -236,7 +233,7 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
              versions below 6 do not record that"
         );
         warnings.push(Finding::warning(rule::STOP_GUESSED, text));
-    } else if is_off(derived, id) {
+    } else if is_off(derived, id) && !is_inverted(&derived.draft.newest.new, id) {
         // A flag that is published in the form of a stop may give any value.
         let state = match SafeValue::of(&derived.draft.newest.new, id).filter(|value| value.json != "false") {
             Some(value) => format!("all users still get {}", Shown(&value.json)),

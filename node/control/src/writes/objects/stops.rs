@@ -1,90 +1,214 @@
-//! Chooses the value of each stop in a change of objects, and tells the operator what the stop holds.
+//! Keeps the rule of stops: a stop goes to all regions immediately, gives a value that is known or named, and holds.
+//! Otherwise the write is refused (ADR 0039).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
-use meridian_flags::mitigation::known_safe_value;
-use meridian_flags::objects::{Connection, Id, Index, ObjectError, SafeValue, why_no_flag};
-use meridian_flags::pins::{held, stop_of};
-use meridian_flags::stops::{Stop, is_inverted, is_running_experiment};
-use meridian_model::Shown;
+use meridian_flags::objects::{Connection, Id, Index, SafeValue};
+use meridian_flags::pins::stop_of;
+use meridian_flags::stop_values::{Choice, choose, doubt};
+use meridian_flags::stops::{Stop, is_running_experiment};
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::facts::Facts;
 use meridian_model::pin::{Numbered, PinMode};
-use meridian_model::queue::{Intent, ObjectChange};
+use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange};
+use meridian_model::{EnvironmentRef, Shown};
 use meridian_proto::formats::STOPS_STATE_VERSION;
 
 use super::Derived;
-use crate::writes::Receipt;
 use crate::writes::attempt::Attempt;
-use crate::writes::draft::Edited;
+use crate::writes::draft::{Draft, Edited};
 use crate::writes::error::as_argument;
+use crate::writes::route::{Stages, route};
+use crate::writes::{Author, Conflict, Kind, NamedChange, Options, Receipt, Route, WriteError};
 
 /// Further flags get no warning of their own, so that the receipt stays small.
 pub(super) const MAX_WARNINGS: usize = 100;
 
-/// The change that forces one value in each of the `documents`. The settled one is the first, because its value is tested.
-pub(in crate::writes) fn force(
-    id: &Id,
-    named: Option<&str>,
-    documents: &[&Index],
-    pins: &[Numbered],
-) -> Result<Change, ObjectError> {
-    let own = force_in_format(id, named, documents, pins);
-    let counterpart = documents.iter().filter_map(|it| it.counterpart(id)).find(|other| other != id);
-    let Some(Ok(Change::Force(other))) = counterpart.map(|id| force_in_format(&id, named, documents, pins))
-    else {
-        return own;
-    };
-    let is_chosen = named.is_some() || stop_of(pins, id).is_some();
-    let is_tested = documents[0].get(id).is_some();
-    match &own {
-        Ok(Change::Force(stop)) if is_chosen || other.is_guess || is_tested && !stop.is_guess => own,
-        _ => force_in_format(id, Some(&other.value.json), documents, pins)
-            .or_else(|_| force_in_format(id, None, documents, pins)),
+/// What the rule means for one write.
+pub(super) struct StopRules {
+    at: EnvironmentRef,
+    source: Source,
+    /// The log takes stops with a value.
+    has_stops: bool,
+    is_rolling_out: bool,
+    is_automatic: bool,
+    /// The author, if it may not name a value that could be a launch.
+    limited: Option<Author>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Source {
+    Operator,
+    /// It copies its source's switch, and chooses no value.
+    Mirror,
+    /// A leader of 0.6.0 has accepted the stop, and has told its operator the value.
+    Queue,
+}
+
+impl Source {
+    fn of(options: &Options) -> Self {
+        if options.mirror.is_some() {
+            Self::Mirror
+        } else if options.is_from_queue {
+            Self::Queue
+        } else {
+            Self::Operator
+        }
     }
 }
 
-fn force_in_format(
-    id: &Id,
-    named: Option<&str>,
-    documents: &[&Index],
-    pins: &[Numbered],
-) -> Result<Change, ObjectError> {
-    if let Some(error) = documents.iter().filter(|it| it.get(id).is_none()).find_map(|it| why_no_flag(it, id))
-    {
-        return Err(error);
-    }
-    // An operator who repeats a stop to be sure must not change the value that a colleague has named.
-    let held_by = |document: &&Index| {
-        pins.iter().filter(|(_, pin)| pin.id == *id).find_map(|(_, pin)| held(document, pin))
-    };
-    // A value that is still in its stages may be a launch, so it yields to a safe value that needs no guess.
-    let safe = documents.first().and_then(|settled| known_safe_value(settled, id));
-    let newest = documents.last().and_then(held_by);
-    let newest = newest.filter(|stop| safe.is_none_or(|safe| safe == stop.value.json));
-    if let (None, Some(pinned)) = (named, newest.or_else(|| documents.first().and_then(held_by))) {
-        return Ok(Change::Force(pinned));
-    }
-    let mut change = Ok(Change::Stop);
-    let mut guess = None;
-    for document in documents.iter().filter(|document| document.get(id).is_some()) {
-        match Stop::new(document, id, named) {
-            Ok(Some(stop)) if stop.is_guess => guess = guess.or(Some(stop)),
-            Ok(Some(stop)) => return Ok(Change::Force(Arc::new(stop))),
-            Ok(None) => {}
-            Err(error) => change = Err(error),
+impl StopRules {
+    pub(super) fn of(attempt: &Attempt<'_>) -> Self {
+        let at = &attempt.write.at;
+        Self {
+            at: at.clone(),
+            source: Source::of(&attempt.write.options),
+            has_stops: attempt.directory.state_version() >= STOPS_STATE_VERSION,
+            is_rolling_out: attempt.directory.running_rollout(at).is_some(),
+            is_automatic: attempt.write.options.is_automatic,
+            limited: (!may_name_any_value(attempt)).then(|| attempt.sender.author.clone()),
         }
     }
-    guess.map_or(change, |stop| Ok(Change::Force(Arc::new(stop))))
+
+    /// Gives each stop its value. `served` has the settled document first. `lost` has the flags that a restore has lost.
+    pub(super) fn choose_values(
+        &self,
+        changes: &mut [(Id, Change)],
+        asked: &[ObjectChange],
+        served: &[&Index],
+        lost: Option<&Index>,
+        pins: &[Numbered],
+    ) -> Result<(), WriteError> {
+        if self.source == Source::Mirror {
+            return Ok(());
+        }
+        let refused = |error| WriteError::Object { error, document: String::new() };
+        let (mut doubts, mut others) = (Vec::new(), Vec::new());
+        for ((id, change), asked) in changes.iter_mut().zip(asked) {
+            let ObjectChange::Stop(named) = asked else { continue };
+            let is_lost = served.iter().all(|document| document.get(id).is_none());
+            let documents = if is_lost && lost.is_some() { lost.as_slice() } else { served };
+            // An alert repeats itself, and must not replace the value that an operator has chosen meanwhile.
+            let named =
+                if self.is_automatic && stop_of(pins, id).is_some() { None } else { named.as_deref() };
+            let stop = match choose(id, named, documents, pins).map_err(refused)? {
+                Choice::Known(stop) => Some(stop),
+                Choice::Named(stop) => {
+                    if let Some(Author::Operator(operator)) = &self.limited {
+                        let what = format!(
+                            "`meridian flag stop {} {}` gives the safe value, or lists what this token can do. {} could be a launch, so giving that to all users",
+                            self.at,
+                            as_argument(id),
+                            Shown(&stop.value.json)
+                        );
+                        operator.must_override(&what).map_err(WriteError::NotAllowed)?;
+                    }
+                    Some(stop)
+                }
+                Choice::Unknown(_) if self.source == Source::Queue => {
+                    served.iter().find_map(|document| Stop::new(document, id, None).ok()?)
+                }
+                Choice::Unknown(doubt) => {
+                    doubts.push((id.clone(), doubt));
+                    continue;
+                }
+            };
+            others.push(id.clone());
+            if let Some(stop) = stop
+                && self.has_stops
+            {
+                *change = Change::Force(Arc::new(stop));
+            }
+        }
+        if doubts.is_empty() {
+            Ok(())
+        } else {
+            Err(Conflict::NeedsValue { doubts, others, ways: Vec::new() }.into())
+        }
+    }
+
+    /// Refuses unless all users get the value of each stop, in each document that has its flag.
+    pub(super) fn must_take_effect(
+        &self,
+        draft: &Draft,
+        changes: &[(Id, Change)],
+        asked: &[ObjectChange],
+    ) -> Result<(), Conflict> {
+        if self.source != Source::Operator {
+            return Ok(());
+        }
+        for ((id, change), asked) in changes.iter().zip(asked) {
+            let mut documents =
+                draft.documents().map(|edited| &edited.new).filter(|new| new.get(id).is_some());
+            match change {
+                Change::Force(stop)
+                    if documents.any(|new| {
+                        SafeValue::of(new, id).is_none_or(|value| value.json != stop.value.json)
+                    }) =>
+                {
+                    let (at, is_rolling_out) = (self.at.clone(), self.is_rolling_out);
+                    return Err(Conflict::StopHasNoEffect { at, id: id.clone(), is_rolling_out });
+                }
+                // Such an edit cannot name a value.
+                Change::Reword(_) if is_stop(asked) => {
+                    if let Some(doubt) = documents.find_map(|new| doubt(new, id)) {
+                        let doubts = vec![(id.clone(), doubt)];
+                        return Err(Conflict::NeedsValue { doubts, others: Vec::new(), ways: Vec::new() });
+                    }
+                }
+                _ => {}
+            }
+        }
+        Ok(())
+    }
+}
+
+/// A flag that is created off has no users yet, so there is nothing to stop.
+fn is_stop(change: &ObjectChange) -> bool {
+    change.intent() == Intent::Stop
+        && !matches!(change, ObjectChange::Edit(Edit { kind: EditKind::Create, .. }))
+}
+
+/// Any value but the known one could be a launch, so it needs the right to skip the stages, if there are any.
+pub(super) fn may_name_any_value(attempt: &Attempt<'_>) -> bool {
+    let stages = Stages::of(attempt.directory, &attempt.write.at);
+    !attempt.sender.author.is_policy_only()
+        || route(Kind::Switch, &Options::default(), stages) == Route::Immediate
+}
+
+/// For a write that would be staged or queued, because it does more than stop flags.
+pub(super) fn refuse_delay(attempt: &Attempt<'_>, changes: &[NamedChange]) -> Result<(), Conflict> {
+    match changes.iter().find(|named| is_stop(&named.change)) {
+        Some(stop) if Source::of(&attempt.write.options) == Source::Operator => {
+            Err(Conflict::StopAmongChanges { at: attempt.write.at.clone(), name: stop.name.clone() })
+        }
+        _ => Ok(()),
+    }
+}
+
+/// Refuses if a bound has left a stop without its pin, because the next publish would lift that stop.
+pub(super) fn must_be_pinned(
+    attempt: &Attempt<'_>,
+    derived: &Derived,
+    left_out: &[Id],
+) -> Result<(), Conflict> {
+    let left_out: BTreeSet<_> = left_out.iter().collect();
+    let pins = attempt.pins().all();
+    let mut stops = derived.ids.iter().zip(&derived.changes).filter(|(_, change)| is_stop(change));
+    let is_unpinned = stops.any(|(id, _)| left_out.contains(id) && stop_of(&pins, id).is_none());
+    if is_unpinned && Source::of(&attempt.write.options) == Source::Operator {
+        return Err(Conflict::TooManyStops(attempt.write.at.clone()));
+    }
+    Ok(())
 }
 
 /// Lists the stops that now hold, and warns of each that does less than the operator expects.
 pub(super) fn describe_stops(
     attempt: &Attempt<'_>,
-    Derived { draft, ids, changes, is_queued, .. }: &Derived,
+    Derived { draft, ids, changes, .. }: &Derived,
     facts: Option<&Facts>,
     receipt: &mut Receipt,
 ) {
@@ -94,11 +218,11 @@ pub(super) fn describe_stops(
     let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
     let stopped = ids.iter().zip(changes).filter(|(_, change)| change.intent() == Intent::Stop);
     let stopped = if attempt.write.options.mirror.is_none() { stopped.collect() } else { Vec::new() };
-    let serves_settled = !is_queued && directory.running_rollout(at).is_some_and(|it| !it.is_last_stage());
+    let serves_settled = directory.running_rollout(at).is_some_and(|it| !it.is_last_stage());
     let settled = if serves_settled { draft.settled.as_ref() } else { None };
     let served = settled.into_iter().chain([&draft.newest]).map(|it| &it.new);
     let mut warnings = Vec::new();
-    for (id, change) in &stopped {
+    for (id, _) in &stopped {
         let new = facts.iter().flat_map(|facts| &facts.new_pins);
         let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
@@ -115,29 +239,15 @@ pub(super) fn describe_stops(
             );
             warnings.push(warning(rule::STOP_UNFORCED, text));
         }
-        let stop = format!("`meridian flag stop {at} {} --value VALUE`", as_argument(id));
         let is_forced = |index: &Index| {
             index.get(id).is_none_or(|object| {
                 SafeValue::of(index, id).is_some() && (object.is_stopped || pin.is_some())
             })
         };
-        if !draft.documents().all(|edited| is_forced(&edited.new)) {
-            let way = if is_upgraded {
-                format!("name one with {stop}")
-            } else {
-                "run `meridian upgrade finish`, and stop it again".to_owned()
-            };
-            let text = format!(
-                "NOT STOPPED: it is switched off, but the leader cannot give all users a safe value: {way}"
-            );
-            warnings.push(warning(rule::STOP_UNFORCED, text));
-        }
-        let values: BTreeSet<_> =
-            draft.documents().filter_map(|it| Some(SafeValue::of(&it.new, id)?.json)).collect();
-        if values.len() > 1 && !is_queued {
-            let text = "a later write can undo this kill switch, because the rollout's two versions give different safe values: \
-                        stop it again after the rollout";
-            warnings.push(warning(rule::STOP_UNGUARDED, text.to_owned()));
+        if !is_upgraded && !draft.documents().all(|edited| is_forced(&edited.new)) {
+            let text = "NOT STOPPED: it is switched off, but the leader cannot give all users a safe value: run `meridian \
+                        upgrade finish`, and stop it again";
+            warnings.push(warning(rule::STOP_UNFORCED, text.to_owned()));
         }
         let ends_groups =
             |it: &Edited| is_running_experiment(&it.old, id) && !is_running_experiment(&it.new, id);
@@ -148,24 +258,11 @@ pub(super) fn describe_stops(
         let experiments = running_experiments(&draft.newest.new, id);
         if !experiments.is_empty() {
             let text = format!(
-                "users with a stored group keep the values of its experiments: `meridian flag stop {at} {} --now \
-                 --reason TEXT` ends those too",
+                "users with a stored group keep the values of its experiments: `meridian flag stop {at} {} --value \
+                 JSON` ends those too",
                 experiments.join(" ")
             );
             warnings.push(warning(rule::STOP_LAYER, text));
-        }
-        let is_repeat = directory.pins(at).any(|(_, pin)| pin.id == **id && pin.stop.is_some());
-        if **change == ObjectChange::Stop(None) && !is_repeat && is_inverted(&draft.newest.new, id) {
-            // An older cluster refuses a stop with a value.
-            let way = if is_upgraded {
-                stop.replace("VALUE", "true")
-            } else {
-                format!("`meridian flag enable {at} {} --now --reason TEXT`", as_argument(id))
-            };
-            let text = format!(
-                "a kill-switch stops something while it is on, and this switches it off: for on, use {way}"
-            );
-            warnings.push(warning(rule::STOP_INVERTED, text));
         }
     }
     warnings.truncate(MAX_WARNINGS);
@@ -184,11 +281,6 @@ pub(super) fn describe_stops(
         let text =
             "SDKs on gRPC that keep the limit of 4 MiB miss this kill switch, because the document is larger";
         warn(rule::STOP_TOO_LARGE, text.to_owned());
-    }
-    if !stopped.is_empty() && directory.environment(at).is_some_and(|environment| environment.is_cut()) {
-        let text = "this first version after a restore or a recovery ends every other kill switch that was lost: \
-                    name all of those flags in one command";
-        warn(rule::STOP_RESTORED, text.to_owned());
     }
     receipt.warnings.splice(..0, warnings);
 }

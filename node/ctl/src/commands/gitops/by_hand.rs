@@ -10,7 +10,7 @@ use std::fmt;
 use meridian_client::Client;
 use meridian_client::proto::bounds::MAX_RELEASES;
 use meridian_client::proto::config::Release;
-use meridian_client::proto::documents::{Format, Type};
+use meridian_client::proto::documents::{Format, STOP_RECORD, Type};
 use meridian_client::proto::formats::quoted_id;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -166,6 +166,8 @@ fn loses_change(before: Option<&Value>, now: Option<&Value>, file: Option<&Value
         (Some(Value::Object(before)), Some(Value::Object(now)), Some(Value::Object(file))) => before
             .keys()
             .chain(now.keys())
+            // The leader adds this to each document while the flag is stopped.
+            .filter(|key| *key != STOP_RECORD)
             .any(|key| loses_change(before.get(key), now.get(key), file.get(key))),
         _ => before != now && now != file,
     }

@@ -80,8 +80,11 @@ impl PolicyChanges {
             let force = now.is_some_and(|now| regions(now) == regions(policy));
             let request = SetRolloutPolicyRequest { force, validate_only: true, ..Default::default() };
             let checked = policy.clone().set(client, request).await.map_err(about)?.policy;
-            if now != Some(&checked) {
-                let (now, directory) = (now.map(SavedPolicy::of), SavedPolicy::of(&checked));
+            let (now, directory) = (now.map(SavedPolicy::of), SavedPolicy::of(&checked));
+            // Stops skip the stages under every policy, whatever it has stored.
+            if now.clone().map(|now| SavedPolicy { stops_now: directory.stops_now, ..now }).as_ref()
+                != Some(&directory)
+            {
                 changes.policies.push(ChangedPolicy { name, now, directory });
             }
         }

@@ -4,11 +4,13 @@ use std::io::{self, Write};
 
 use clap::Args;
 use meridian_api::released_texts;
-use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop};
+use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop, only_stops};
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Mode, Objects, Options, Origin, Remedy, WhenBusy};
+use meridian_client::proto::admin_v2::{
+    Mode, Objects, Options, Origin, Remedy, WhenBusy, WriteRequest, WriteResponse,
+};
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
@@ -26,6 +28,7 @@ use crate::output::{Exit, Output};
 use crate::text::{clean, counted, shell_word};
 use crate::view::View;
 
+const NO_REASON: &str = "no reason given";
 const RESUMED: &str = "resumed";
 const RESUME_HINT: &str = "add `--queue` to resume after the rollout, or `--now --reason TEXT` to resume in each region \
                            as soon as it has the flag's newest rules";
@@ -84,7 +87,12 @@ pub(super) async fn send(
         mirror::next_sync::wait(client, at, output).await?;
     }
     let request = write::request(at, What::Objects(objects.clone()), options, &retry);
-    let response = with_details(client.write(request.clone())).await.map_err(|error| {
+    let written = if only_stops(&request) {
+        send_stop(client, &request).await
+    } else {
+        with_details(client.write(request.clone())).await
+    };
+    let response = written.map_err(|error| {
         let meets_rollout =
             matches!(&error.error, Error::Refused { reason, .. } if reason == reason::ROLLOUT_RUNNING);
         let error = with_hint(*error, at, now, queue).hint_if_missing(at);
@@ -107,7 +115,7 @@ pub(super) async fn send(
     if let Some(freshness) = change.freshness.as_ref().filter(|freshness| freshness.stale) {
         output.warn(&freshness.text);
     }
-    // A staged stop has not reached most clients yet, and `--wait` follows it.
+    // A stop that a leader of 0.6.0 has staged has not reached most clients yet, and `--wait` follows it.
     let is_stop = change.is_stop && !has_warning(&change, rule::STOP_UNFORCED);
     let arrival = if is_stop && !validate_only && change.queued.is_none() && change.blocks_for_ms == 0 {
         Some(Arrival::of(client, at, version, wait.requested().is_some()).await)
@@ -134,6 +142,26 @@ pub(super) async fn send(
     wait.finish(client, at, version, &report, output).await
 }
 
+/// A leader of 0.6.0 stages a stop unless it has `now` with a reason, and refuses that to a policy-only token. A newer
+/// leader takes the first of these requests, and would treat the others alike.
+async fn send_stop(client: &Client, stop: &WriteRequest) -> Result<WriteResponse, Box<DetailedError>> {
+    let mut request = stop.clone();
+    let options = request.options.get_or_insert_default();
+    options.pace = Some(Pace::Now(true));
+    options.set_when_busy(WhenBusy::Unspecified);
+    let written = with_details(client.write(request.clone())).await;
+    let options = request.options.get_or_insert_default();
+    match written.as_ref().map_err(|error| &error.error) {
+        Err(Error::Invalid { .. }) if options.reason.is_empty() => NO_REASON.clone_into(&mut options.reason),
+        Err(Error::PermissionDenied { .. }) => {
+            options.pace = None;
+            options.set_when_busy(WhenBusy::Queue);
+        }
+        _ => return written,
+    }
+    with_details(client.write(request)).await
+}
+
 /// Replaces the advice that names options of `meridian publish`.
 pub(super) fn with_hint(
     detailed: DetailedError,
@@ -156,12 +184,12 @@ pub(super) fn with_hint(
         *message = advice.fact;
         return CommandError::from(error).hint(format!(
             "`meridian rollout abort {at} --reason TEXT` undoes the whole rollout immediately; `meridian flag \
-             stop {at} FLAG --now --reason TEXT` stops one flag"
+             stop {at} FLAG` stops one flag"
         ));
     }
     let hint: &str = match reason.as_str() {
         reason::ROLLOUT_RUNNING if is_now => &format!(
-            "use `meridian flag stop {at} FLAG --now --reason TEXT` or \
+            "use `meridian flag stop {at} FLAG` or \
              `meridian object set {at} FILE --merge --now --reason TEXT`"
         ),
         reason::ROLLOUT_RUNNING => {

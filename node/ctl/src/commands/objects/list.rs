@@ -105,7 +105,7 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
     output.show(&all)
 }
 
-fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 4] {
+fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 5] {
     // The id of a segment may be only a number.
     let name = if id.ends_with(&additions.name) { "" } else { &additions.name };
     let description = format!("{name} {}", additions.description);
@@ -123,6 +123,7 @@ fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 4] {
     let mark = if additions.fault.is_some() { "FAULT: " } else { "" };
     [
         format!("{mark}{}", cut(&additions.summary)),
+        if additions.needs_stop_value { "needs a value".to_owned() } else { String::new() },
         changed.unwrap_or_default(),
         cut(description.trim()),
         pin.unwrap_or_default(),
@@ -138,7 +139,7 @@ fn cut(text: &str) -> String {
 
 impl View for Objects {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        const ADDED: [&str; 4] = ["USERS GET", "LAST CHANGE", "DESCRIPTION", "PIN"];
+        const ADDED: [&str; 5] = ["USERS GET", "STOP", "LAST CHANGE", "DESCRIPTION", "PIN"];
         let added = self
             .objects
             .iter()

@@ -211,11 +211,7 @@ impl From<Status> for Policy {
             bake_ms: policy.bake_ms,
             confirm: policy.confirm,
             guards: policy.guards.into_iter().collect(),
-            switches: match (policy.switches_now, additions.stops_now) {
-                (true, _) => "now",
-                (false, true) => "stops",
-                (false, false) => "staged",
-            },
+            switches: if policy.switches_now { "now" } else { "stops" },
             limits: policy.limits.into_iter().collect(),
             environments,
             warnings,
@@ -243,9 +239,6 @@ impl Policy {
         let guards = pairs(self.guards.iter().filter(|(_, mode)| *mode != "on"));
         parts.extend((!guards.is_empty()).then(|| format!("guards {guards}")));
         parts.extend((self.switches == "now").then(|| "enabling and disabling skip the stages".to_owned()));
-        parts.extend(
-            (self.switches == "stops").then(|| "kill switches to the safe value skip the stages".to_owned()),
-        );
         parts.join("; ")
     }
 
@@ -276,10 +269,10 @@ impl View for Policy {
         };
         // Without other regions, the last named stage completes them.
         let everywhere = after(self.stages.len().saturating_sub(usize::from(self.other_regions.is_empty())));
-        let change = match self.switches {
-            "now" => "a change, unless it is a switch,",
-            "stops" => "a change, unless it is such a kill switch,",
-            _ => "a change, also of one flag,",
+        let change = if self.switches == "now" {
+            "a change, unless it is a switch,"
+        } else {
+            "a change, unless it is a stop,"
         };
         writeln!(
             to,
@@ -328,8 +321,8 @@ mod tests {
         check(
             &Policy::from(status),
             "policy default: canary → eu-west → all others (us-east, ap-south); each bakes 10 min; 14 environments use it\n\
-             a change, also of one flag, reaches all regions after 20 min and blocks others for 30. In an emergency: --now --reason TEXT\n",
-            r#"{"name":"default","stages":[["canary"],["eu-west"]],"other_regions":["us-east","ap-south"],"bake_ms":600000,"stage_bake_ms":[600000,600000],"required_checks":[],"confirm":false,"guards":{},"switches":"staged","limits":{},"environments":14,"warnings":[]}"#,
+             a change, unless it is a stop, reaches all regions after 20 min and blocks others for 30. In an emergency: --now --reason TEXT\n",
+            r#"{"name":"default","stages":[["canary"],["eu-west"]],"other_regions":["us-east","ap-south"],"bake_ms":600000,"stage_bake_ms":[600000,600000],"required_checks":[],"confirm":false,"guards":{},"switches":"stops","limits":{},"environments":14,"warnings":[]}"#,
         );
     }
 

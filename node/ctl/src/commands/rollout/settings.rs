@@ -64,8 +64,8 @@ pub struct Settings {
     /// service-level [default: on]
     #[arg(long, value_name = "[SIGNAL=]MODE", value_delimiter = ',')]
     pub guard: Vec<String>,
-    /// How a change that only turns flags on or off is delivered. With `staged` it goes through the stages, with `now`
-    /// it skips them, and with `stops` only a kill switch to the flag's safe value skips them [default: staged]
+    /// Which changes skip the stages: `stops` for kill switches alone, or `now` for every change that only turns flags
+    /// on or off [default: stops]
     #[arg(long, value_name = "HOW")]
     pub switches: Option<String>,
     /// A limit of the checks at publish, e.g. growth-percent=100. `policy show` lists them
@@ -124,11 +124,18 @@ impl Settings {
         }
         match self.switches.as_deref() {
             None => {}
-            Some(how @ ("now" | "stops" | "staged")) => {
+            Some(how @ ("now" | "stops")) => {
                 policy.switches_now = how == "now";
                 additions.stops_now = how == "stops";
             }
-            Some(how) => return Err(invalid("switches", how, "write stops, staged or now")),
+            Some(how @ "staged") => {
+                return Err(invalid(
+                    "switches",
+                    how,
+                    "a kill switch never goes through the stages, so leave this setting out",
+                ));
+            }
+            Some(how) => return Err(invalid("switches", how, "write stops or now")),
         }
         for limit in &self.limit {
             let parsed = limit.split_once('=').and_then(|(name, value)| Some((name, value.parse().ok()?)));
@@ -157,7 +164,8 @@ mod tests {
             ("bake = '10'", "bake is"),
             ("bake = '1500ms'", "bake is"),
             ("bake = '8d'", "bake is"),
-            ("switches = 'fast'", "staged or now"),
+            ("switches = 'fast'", "stops or now"),
+            ("switches = 'staged'", "leave this setting out"),
             ("limit = ['growth-percent=-1']", "a name and a number"),
         ] {
             let error = toml::from_str::<Settings>(settings).unwrap().policy("default").unwrap_err();

@@ -305,6 +305,13 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             TICKET,
             "a check, a ramp or an alert has made an automatic {{ $labels.action }}",
         ),
+        alert(
+            "MeridianStopRefused",
+            &format!("{} > 0", aggregate("max", &[], "increase(meridian_rollouts_refused_stops_total[1h])")),
+            "0m",
+            PAGE,
+            "an alert has tried to stop a flag, and the flag is still on",
+        ),
     ]
 }
 

@@ -34,6 +34,8 @@ pub(super) static STOPPING: Stopping = Stopping {
     gives,
     safe_value: |_, flag| safe_value(flag),
     named_value,
+    other_value,
+    needs_record: true,
     force,
     unwrap,
     rules_member: Some(TARGETING),
@@ -125,8 +127,22 @@ fn named_value(flag: Node<'_>, word: &str) -> Result<SafeValue, String> {
         let names =
             variants.iter().take(MAX_CHOICES).filter_map(|it| Some(Shown(it.variant.as_ref()?).to_string()));
         let more = if variants.len() > MAX_CHOICES { ", …" } else { "" };
-        format!("one of the variants {}{more}", names.collect::<Vec<_>>().join(", "))
+        format!(
+            "one of the variants {}{more}, or a value of their type",
+            names.collect::<Vec<_>>().join(", ")
+        )
     })
+}
+
+/// A text needs no quotes. Providers refuse a fraction for a flag that applications read as an integer.
+fn other_value(flag: Node<'_>, word: &str) -> Option<SafeValue> {
+    let variants = variants(flag);
+    let kind = Node::of(&variants.first()?.json).kind();
+    let is_integer = |value: &SafeValue| value.json.parse::<i64>().is_ok();
+    match safe_value::parse(word).filter(|value| Node::of(&value.json).kind() == kind) {
+        None if kind == Kind::String => Some(SafeValue::unnamed(&quoted(word))),
+        parsed => parsed.filter(|value| is_integer(value) || !variants.iter().all(is_integer)),
+    }
 }
 
 fn force(forcing: &mut Forcing<'_>, value: &SafeValue) -> Option<()> {

@@ -20,6 +20,8 @@ pub(super) static STOPPING: Stopping = Stopping {
         _ => default_value(spec),
     },
     named_value,
+    other_value: |_, _| None,
+    needs_record: true,
     force,
     unwrap: |spec| spec.text().to_owned(),
     rules_member: None,

@@ -18,6 +18,8 @@ pub(super) static STOPPING: Stopping = Stopping {
     gives,
     safe_value: |_, _| Some(SafeValue::unnamed("false")),
     named_value: |_, word| SafeValue::of_switch(word),
+    other_value: |_, _| None,
+    needs_record: true,
     force,
     unwrap: |feature| feature.text().to_owned(),
     rules_member: None,

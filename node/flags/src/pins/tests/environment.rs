@@ -11,7 +11,7 @@ use meridian_model::queue::Intent;
 use super::{maker, writer};
 use crate::edits::Change;
 use crate::formats::Options;
-use crate::objects::{Id, Index};
+use crate::objects::{Id, Index, SafeValue};
 use crate::pins::*;
 use crate::stops::{Resumption, Stop};
 
@@ -73,7 +73,13 @@ impl Environment {
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
         for served in &old {
             let layer = Layer { served, version: 0, pins: &[], staying: &[], based_on: None };
-            self.releases.push(layer.edit(&changes, options).unwrap().new);
+            let new = layer.edit(&changes, options).unwrap().new;
+            // The leader refuses a stop whose value one version cannot give.
+            for (id, change) in changes.iter().filter(|(id, _)| new.get(id).is_some()) {
+                let Change::Force(stop) = change else { continue };
+                SafeValue::of(&new, id).filter(|value| value.json == stop.value.json)?;
+            }
+            self.releases.push(new);
         }
         let steps: Vec<_> =
             old.iter().zip(self.releases.last_chunk::<2>()?).map(|(old, new)| Step { old, new }).collect();
@@ -150,7 +156,6 @@ impl Environment {
             makes: (self.has_source && origin == Origin::Rollback).then_some(Cause::TakenBack),
             maker: &maker(origin, false),
             keeps_from: None,
-            replaces: false,
         };
         let principal = if self.has_source { "pipeline" } else { "ann" };
         let ruling = judge(&writer(origin, principal, PinMode::Default), &self.pins, Write::Document(write));

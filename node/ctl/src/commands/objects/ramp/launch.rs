@@ -84,7 +84,7 @@ impl<'a> OnCluster<'a> {
         let mut options = Options::default();
         reason.clone_into(&mut options.reason);
         options.automatic = true;
-        // Such a token stops as fast as the policy allows.
+        // A leader of 0.6.0 stages a stop without `now`, which it refuses to such a token. A newer one ignores both options.
         if self.operator.policy_only {
             options.set_when_busy(WhenBusy::Queue);
         } else {
@@ -225,11 +225,6 @@ impl Launch for OnCluster<'_> {
             }
             sleep(LOOK_INTERVAL).await;
         };
-        if is_staged(&written) {
-            self.output.warn(
-                "the kill switch goes through the stages, because the policy has changed since the start",
-            );
-        }
         self.tell(written);
         Ok(())
     }

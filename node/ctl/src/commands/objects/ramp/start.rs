@@ -81,14 +81,16 @@ async fn check_steps(launch: &OnCluster<'_>, plan: &Plan<'_>, steps: &[f64]) -> 
 async fn check_stop(launch: &OnCluster<'_>) -> Result<(), CommandError> {
     let id = &launch.flag.id;
     let tried = dry_run(launch, launch.stop_request("dry run")).await?;
-    let doubts =
-        [rule::STOP_GUESSED, rule::STOP_INVERTED, rule::STOP_UNFORCED, rule::STOP_UNGUARDED, rule::PIN_FULL];
+    let doubts = [rule::STOP_GUESSED, rule::STOP_UNFORCED, rule::STOP_UNGUARDED, rule::PIN_FULL];
     if let Some(doubt) = tried.warnings.iter().find(|warning| doubts.contains(&warning.rule.as_str())) {
         return Err(CommandError::local(format!("stopping {id} would not be safe: {}", doubt.message)));
     }
     if is_staged(&tried) {
-        return Err(CommandError::new(Kind::NotAllowed, format!("this policy-only token cannot stop {id} immediately"))
-            .hint("`meridian rollout policy set NAME --switches stops` allows that for a flag with a known safe value"));
+        return Err(CommandError::new(
+            Kind::NotAllowed,
+            format!("this policy-only token cannot stop {id} immediately"),
+        )
+        .hint("upgrade the leader, or use a token that may skip the stages"));
     }
     let parsed = |json: &str| serde_json::from_str::<Value>(json).ok();
     let launched = parsed(&launch.flag.share(&launch.ramp.environment)?.launched);

@@ -1,0 +1,134 @@
+//! After a restore, no write lifts a lost stop.
+
+use std::fs;
+
+use serde_json::{Value, json};
+use tempfile::TempDir;
+
+use super::support::{CommandOutput, ManualCluster, meridian, until};
+
+fn flags(names: &[&str], limit: u64) -> String {
+    let switch = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
+    let mut flags = Value::from_iter(names.iter().map(|name| (*name, switch.clone())));
+    flags["limit"] = json!({"state": "ENABLED", "variants": {"usual": limit}, "defaultVariant": "usual"});
+    json!({"flags": flags}).to_string()
+}
+
+struct Site {
+    cluster: ManualCluster,
+    files: TempDir,
+}
+
+impl Site {
+    /// The environments `pay/live` and `pay/web` have the flags `cart` and `limit`.
+    fn new() -> Self {
+        let site = Self { cluster: ManualCluster::seeded(1, "1"), files: TempDir::new().unwrap() };
+        site.run("project create pay").ok();
+        for at in ["pay/live", "pay/web"] {
+            site.run(&format!("env create {at}")).ok();
+            site.publish(at, &flags(&["cart"], 10)).ok();
+        }
+        site
+    }
+
+    /// `DIR` is the directory of the files.
+    fn run(&self, line: &str) -> CommandOutput {
+        let line = line.replace("DIR", self.files.path().to_str().unwrap());
+        self.cluster.meridian(&line.split(' ').collect::<Vec<_>>())
+    }
+
+    fn publish(&self, at: &str, document: &str) -> CommandOutput {
+        fs::write(self.files.path().join("flags.json"), document).unwrap();
+        self.run(&format!("publish {at} DIR/flags.json --format flagd"))
+    }
+
+    fn restore(&mut self) {
+        let (node, backup) = (&mut self.cluster.nodes[0], self.files.path().join("backup"));
+        node.kill();
+        fs::remove_dir_all(&node.data_dir).unwrap();
+        meridian(&["restore", backup.to_str().unwrap(), "--config", node.config.to_str().unwrap()])
+            .says(&["meridian reconcile"]);
+        node.start_ready();
+    }
+
+    fn gets(&self, at: &str, flag: &str) -> Value {
+        self.run(&format!("flag try {at} {flag} id=u1 --output json")).json()["published"]["value"].take()
+    }
+}
+
+#[test]
+fn edge_gives_back_the_lost_stops_and_nothing_else() {
+    let mut site = Site::new();
+    let token = site.run("operator create edges --role edge").ok();
+    let mut edge = site.cluster.edge(0, &site.cluster.endpoints(), token.trim());
+    edge.start_ready();
+    let admin = format!("--token {}", site.run("operator create ann --role admin").ok().trim());
+    site.run("backup DIR/backup").ok();
+    let newest = flags(&["cart", "promo", "search"], 90);
+    site.publish("pay/live", &newest).ok();
+    site.run("flag stop pay/live cart promo").ok();
+    site.run("flag stop pay/web limit --value 5").ok();
+    let address = format!("http://{}", edge.listen.grpc);
+    until("the edge has the stops", || {
+        site.run(&format!("get pay/web --endpoints {address} {admin}")).stdout.contains("meridianStop")
+    });
+    site.restore();
+
+    for line in ["flag stop pay/live cart", "flag disable pay/live cart", "rollback pay/live --to 1"] {
+        let said = site.run(line);
+        assert!(said.code != 0 || said.stdout.contains("unchanged"), "{said:#?}");
+    }
+    let both = ["meridian reconcile pay/live --edge URL", "meridian reconcile pay/live --waive"];
+    site.publish("pay/live", &newest).fails(1, &both);
+    site.run("env create pay/new").ok();
+    site.publish("pay/new", &newest).ok();
+
+    let first_token = site.run(&format!("reconcile --edge {address} --yes"));
+    assert!(
+        first_token.code == 1 && first_token.stderr.contains("meridian operator create"),
+        "{first_token:#?}"
+    );
+    let reconcile = format!("reconcile --edge {address} {admin}");
+    let unconfirmed = site.run(&reconcile);
+    assert!(unconfirmed.code == 1 && unconfirmed.stderr.contains("--yes"), "{unconfirmed:#?}");
+    for part in ["stop flag/cart", "stop flag/promo", "flag/limit: all users get 5", "not repeated: search"] {
+        assert!(unconfirmed.stdout.contains(part), "{part}: {unconfirmed:#?}");
+    }
+    site.publish("pay/live", &newest).fails(1, &both);
+
+    site.run(&format!("{reconcile} --yes")).says(&["pay/live is unlocked", "shop/live is unlocked"]);
+    assert_eq!([site.gets("pay/live", "limit"), site.gets("pay/web", "limit")], [10, 5]);
+    site.publish("pay/live", &newest).ok();
+    assert_eq!(["cart", "promo", "search"].map(|flag| site.gets("pay/live", flag)), [false, false, true]);
+    site.run(&reconcile).says(&["no environment is locked"]);
+}
+
+#[test]
+fn files_reconcile_a_paused_rollout_and_leave_other_environments_locked() {
+    let mut site = Site::new();
+    site.run("rollout policy set slow --stages canary --bake 1h --force").ok();
+    site.run("rollout use pay/live slow").ok();
+    let publisher = site.run("operator create team --role publisher").ok();
+    site.publish("pay/live", &flags(&["cart"], 20)).ok();
+    site.run("backup DIR/backup").ok();
+    site.run("flag stop pay/live cart").ok();
+    fs::create_dir(site.files.path().join("pay")).unwrap();
+    fs::write(site.files.path().join("pay/live.json"), site.run("get pay/live").ok()).unwrap();
+    site.restore();
+
+    let said = site.run(&format!("reconcile pay/live --waive --yes --token {}", publisher.trim()));
+    assert!(said.code == 1 && said.stdout.contains("takes an admin"), "{said:#?}");
+    let said = site.run("reconcile --from DIR --yes");
+    assert!(said.code == 1 && said.stdout.contains("pay/web is not reconciled"), "{said:#?}");
+    site.run("rollout abort pay/live --reason wrong").ok();
+    assert_eq!([site.gets("pay/live", "cart"), site.gets("pay/live", "limit")], [json!(false), json!(10)]);
+
+    site.cluster.nodes[0].kill();
+    site.cluster.nodes[0].start_ready();
+    site.publish("pay/web", &flags(&["cart"], 11)).fails(1, &["is locked"]);
+    fs::write(site.files.path().join("other.json"), r#"{"flags":{}}"#).unwrap();
+    let foreign = site.run("reconcile pay/web --from DIR/other.json --yes");
+    assert!(foreign.code == 1 && foreign.stdout.contains("none of the restored flags"), "{foreign:#?}");
+    site.run("reconcile pay/web --waive --yes").ok();
+    site.publish("pay/web", &flags(&["cart"], 11)).ok();
+}

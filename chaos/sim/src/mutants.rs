@@ -13,7 +13,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [Bug; 35] = [
+const BUGS: [Bug; 31] = [
     bug("ack-before-quorum", 1, "a leader takes entries for written that no follower was sent"),
     bug("skip-fsync", 1, "the log says that entries are durable before they are"),
     bug("ignore-failed-sync", 1, "a failed sync counts as a durable one"),
@@ -55,10 +55,6 @@ const BUGS: [Bug; 35] = [
     bug_in_writes("resume-switches-on", 7, "a resume switches on a flag that was published off"),
     bug_in_writes("resume-into-older-rules", 3, "a resume reaches regions that lack the corrected flag"),
     bug_in_writes("resume-ahead-of-queue", 1, "a resume overtakes the flag's queued correction"),
-    bug_in_writes("abort-holds-queued-stop", 1, "a queued stop waits for an operator after an abort"),
-    bug_in_writes("queue-refuses-stop", 1, "a queued change of its flag refuses a stop"),
-    bug_in_writes("full-queue-refuses-stop", 1, "a full queue refuses a stop"),
-    bug_in_writes("switch-drops-queued-stop", 1, "a stop drops a queued stop that it does not replace"),
 ];
 
 #[derive(Clone, Copy)]

@@ -49,6 +49,18 @@ enum Order {
     Restore(PathBuf),
 }
 
+/// Waits until the loop has replaced the cluster by one that begins with the last backup.
+async fn order_restore(orders: &RefCell<Vec<Order>>, plan: &Plan) {
+    orders.borrow_mut().push(Order::Restore(backup_path(plan)));
+    while !orders.borrow().is_empty() {
+        tokio::time::sleep(Duration::from_millis(1)).await;
+    }
+}
+
+fn backup_path(plan: &Plan) -> PathBuf {
+    plan.directory.join("backup")
+}
+
 /// Whether the cluster kept to the model.
 pub(crate) fn simulate(args: &Args, directory: &Path) -> anyhow::Result<bool> {
     let seed = args.run.seed;

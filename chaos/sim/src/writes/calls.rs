@@ -54,6 +54,8 @@ pub(super) struct Calls {
     operators: BTreeMap<&'static str, Client>,
     /// Each knows only the node of its region. They are in the order of the stages.
     regions: Vec<Client>,
+    /// Each runs in the region of its position, and has failed over to the next one.
+    visitors: Vec<Client>,
 }
 
 impl Calls {
@@ -61,6 +63,11 @@ impl Calls {
         let client = |token: &str, nodes: std::ops::Range<usize>| -> Result<Client> {
             let endpoints = nodes.map(|node| endpoint(plan, node).parse()).collect::<Result<Vec<_>, _>>()?;
             Ok(Client::new(Options { token: Some(token.into()), ..Options::new(endpoints) })?)
+        };
+        let visitor = |home: usize| -> Result<Client> {
+            let endpoints = vec![endpoint(plan, (home + 1) % plan.nodes()).parse()?];
+            let region = Some(plan.region_of(home).to_owned());
+            Ok(Client::new(Options { token: Some(SECRET.into()), region, ..Options::new(endpoints) })?)
         };
         let operator = |name| Ok((name, client(&token(name), 0..plan.nodes())?));
         Ok(Self {
@@ -73,6 +80,7 @@ impl Calls {
                 .map(operator)
                 .collect::<Result<_>>()?,
             regions: (0..plan.nodes()).map(|node| client(TOKEN, node..node + 1)).collect::<Result<_>>()?,
+            visitors: (0..plan.nodes()).map(visitor).collect::<Result<_>>()?,
         })
     }
 
@@ -107,6 +115,27 @@ impl Calls {
     pub(super) async fn served(&self) -> Result<Vec<Config>> {
         futures::future::try_join_all(self.regions.iter().map(|region| served(region, self.environment)))
             .await
+    }
+
+    /// What the clients of each region get from another region, in the order of the stages.
+    pub(super) async fn served_after_failover(&self) -> Result<Vec<Config>> {
+        futures::future::try_join_all(self.visitors.iter().map(|client| served(client, self.environment)))
+            .await
+    }
+
+    /// Unlocks the environment after a restore, and returns its newest version. Without a source it waives the comparison.
+    pub(super) async fn reconcile(&self, source: Option<&Config>) -> Result<u64> {
+        let mut reconciliation = v2::Reconciliation::default();
+        match source {
+            Some(source) => reconciliation.source.get_or_insert_default().content = source.document.clone(),
+            None => reconciliation.waive = true,
+        }
+        let mut request = v2::WriteRequest::default();
+        request.project = PROJECT.into();
+        request.environment = self.environment.into();
+        request.request_id = new_id();
+        request.what = Some(write_request::What::Reconciliation(reconciliation));
+        Ok(patiently(|| self.admin.write(request.clone())).await?.newest_version)
     }
 
     /// Creates the environment, the operators, and a policy under which only an operator ends a stage.

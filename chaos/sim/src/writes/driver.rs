@@ -11,12 +11,12 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, bail, ensure};
 use tokio::time::sleep;
 
-use super::Order;
 use super::calls::{Application, Calls, new_id};
 use super::journal::Journal;
 use super::model::Model;
 use super::operators::{Operators, Step};
 use super::words::{Answer, Mirror, OBJECTS, Options, What, Write};
+use super::{Order, backup_path, order_restore};
 use crate::nodes;
 use crate::plan::Plan;
 
@@ -125,7 +125,7 @@ impl Driver {
                 Ok(())
             }
             Step::Backup => {
-                std::fs::write(self.plan.directory.join("backup"), self.calls.backup().await?)?;
+                std::fs::write(backup_path(&self.plan), self.calls.backup().await?)?;
                 self.backed_up = Some(self.known.clone());
                 Ok(())
             }
@@ -207,13 +207,12 @@ impl Driver {
     async fn restore(&mut self) -> Result<()> {
         let Some(known) = self.backed_up.clone() else { return Ok(()) };
         self.count("restores");
-        self.orders.borrow_mut().push(Order::Restore(self.plan.directory.join("backup")));
-        while !self.orders.borrow().is_empty() {
-            sleep(Duration::from_millis(1)).await;
-        }
+        order_restore(&self.orders, &self.plan).await;
         self.calls = Calls::new(&self.plan)?;
         self.known = known;
         self.change(|model| model.pause_queue(true));
+        let version = self.calls.reconcile(None).await?;
+        self.change(|model| model.release_again(version));
         if self.model().mirror == Mirror::Following {
             self.change(|model| model.set_mirror(Mirror::Paused));
         }

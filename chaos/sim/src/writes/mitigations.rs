@@ -3,8 +3,8 @@
 //! 1. A check or an alert leaves a rollout that only takes users out of that set, and aborts one that adds a user.
 //! 2. Neither a mirror nor its rollout exposes a user that the source does not expose.
 //! 3. A mitigation begins in the first stage, and an operator's abort ends it.
-//! 4. A queued stop arrives however the rollout before it ends, and no resume overtakes a queued correction.
-//! 5. No queued change refuses a stop, and the ticket of a change that gives way says so.
+//! 4. No resume overtakes a queued correction.
+//! 5. A stop is immediate for a policy-only token too, and nothing that was queued before it refuses it or lifts it.
 
 use std::cell::RefCell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -131,8 +131,7 @@ impl Run {
         };
         let what = match self.random.below(5) {
             0..3 if is_stopped => stop_or_resume(flag, true),
-            0 => stop_or_resume(flag, false),
-            1 => change(object_change::Change::AsInVersion(
+            0 | 1 => change(object_change::Change::AsInVersion(
                 self.random.within(self.first_version..self.version + 1),
             )),
             2 | 3 => change(object_change::Change::Put(self.object(position).to_string().into())),
@@ -143,8 +142,8 @@ impl Run {
         Ok(())
     }
 
-    /// The first flag fails beside a launch, which may be its own. Its stop or its correction goes through the queue.
-    async fn incident(&mut self, queues_stop: bool) -> Result<()> {
+    /// The first flag fails beside a launch, which may be its own. An alert stops it, or its correction is queued.
+    async fn incident(&mut self, is_alerted: bool) -> Result<()> {
         let flag = FLAGS[0];
         self.finish_rollout().await?;
         for flag in FLAGS {
@@ -157,69 +156,55 @@ impl Run {
         if self.random.one_in(2) {
             self.advance(1).await?;
         }
-        let tickets =
-            if queues_stop { self.queue_stop(flag).await? } else { vec![self.queue_correction(flag).await?] };
-        for ticket in tickets {
-            loop {
-                match self.calls.await_ticket(&ticket).await? {
-                    Ticket::Waits => self.finish_rollout().await?,
-                    Ticket::Released => break,
-                    Ticket::Dropped(why) => bail!("the queue drops a retreat: {why}"),
-                }
+        if is_alerted {
+            self.stop_beside_queue(flag).await?;
+        } else {
+            let ticket = self.queue_correction(flag).await?;
+            if let Ticket::Dropped(why) = self.drain(&ticket).await? {
+                bail!("the queue drops a retreat: {why}");
             }
+            self.write(stop_or_resume(flag, true), Pace::Now).await?;
         }
         self.calls.empty_queue().await?;
-        if !queues_stop {
-            self.write(stop_or_resume(flag, true), Pace::Now).await?;
-            self.must_not_expose(flag).await?;
-        }
+        self.must_not_expose(flag).await?;
         self.finish_rollout().await?;
         self.must_not_expose(flag).await
     }
 
-    /// An alert's stop meets what a colleague has queued. Returns the tickets of all stops.
-    async fn queue_stop(&mut self, flag: Flag) -> Result<Vec<String>> {
-        let other = FLAGS[1];
-        let mut tickets = Vec::new();
-        let mut in_the_way = None;
-        match self.random.below(7) {
-            0 => {}
-            1 => in_the_way = Some(self.queue(self.put(&[flag.name], 75)).await?),
-            2 => in_the_way = Some(self.queue(self.put(&[other.name, flag.name], 75)).await?),
-            3 => in_the_way = Some(self.queue(stop_or_resume(flag, true)).await?),
-            4 => {
-                for number in 0..MAX_QUEUED_CHANGES {
-                    in_the_way = Some(self.queue(self.put(&[&format!("new-{number}")], 75)).await?);
-                }
-            }
-            5 => tickets.push(self.queue(stop_or_resume(flag, false)).await?),
+    /// An alert's stop meets what a colleague has queued, and then the rollout ends in one of its ways.
+    async fn stop_beside_queue(&mut self, flag: Flag) -> Result<()> {
+        let ticket = match self.random.below(4) {
+            0 => self.queue(self.put(&[flag.name], 75)).await?,
+            1 => self.queue(self.put(&[FLAGS[1].name, flag.name], 75)).await?,
+            2 => self.queue(stop_or_resume(flag, true)).await?,
             _ => {
-                tickets.push(self.queue(stop_or_resume_all(&[other, flag], false)).await?);
-                self.write(stop_or_resume(other, false), Pace::Now).await?;
+                for number in 1..MAX_QUEUED_CHANGES {
+                    self.queue(self.put(&[&format!("new-{number}")], 75)).await?;
+                }
+                self.queue(self.put(&[flag.name], 75)).await?
             }
-        }
-        let answer = self.stop_by_alert(flag).await?;
-        let is_told = answer.warnings.iter().any(|warning| warning.rule == "queue/dropped");
-        ensure!(is_told == in_the_way.is_some(), "a stop warns {:?}", answer.warnings);
-        if let Some(ticket) = in_the_way {
-            let is_dropped = matches!(self.calls.await_ticket(&ticket).await?, Ticket::Dropped(_));
-            ensure!(is_dropped, "a change stays in the way of a stop");
-        }
-        let ticket = answer.queued.context("the stop is not queued")?.ticket;
-        if self.random.one_in(2) {
-            let repeated = self.stop_by_alert(flag).await?.queued;
-            ensure!(repeated.is_some_and(|it| it.ticket == ticket), "a repeated alert takes another place");
-        }
-        tickets.push(ticket);
-        match self.random.below(4) {
-            0 => self.write(What::Abort(v2::Abort::default()), Pace::Usual).await?,
-            1 => _ = self.calls.fail_check().await?,
-            choice => {
+        };
+        self.stop_by_alert(flag).await?;
+        self.must_not_expose(flag).await?;
+        match self.random.below(6) {
+            0 => self.write(What::Abort(v2::Abort::default()), Pace::Usual).await,
+            1 => self.calls.fail_check().await.map(drop),
+            choice @ (2 | 3) => {
                 self.shares[1] = 0;
-                self.write(self.document(), if choice == 2 { Pace::Replace } else { Pace::Now }).await?;
+                self.write(self.document(), if choice == 2 { Pace::Replace } else { Pace::Now }).await
+            }
+            _ => self.drain(&ticket).await.map(drop),
+        }
+    }
+
+    /// Finishes rollouts until the queue has decided a change.
+    async fn drain(&mut self, ticket: &str) -> Result<Ticket> {
+        loop {
+            match self.calls.await_ticket(ticket).await? {
+                Ticket::Waits => self.finish_rollout().await?,
+                decided => return Ok(decided),
             }
         }
-        Ok(tickets)
     }
 
     /// Sends what the webhook sends for a policy-only token.
@@ -433,17 +418,11 @@ impl Run {
 }
 
 fn stop_or_resume(flag: Flag, resume: bool) -> What {
-    stop_or_resume_all(&[flag], resume)
-}
-
-fn stop_or_resume_all(flags: &[Flag], resume: bool) -> What {
+    let mut edit = v2::Edit::default();
+    edit.id = flag.name.into();
+    edit.resume = resume;
+    edit.active = (!resume).then_some(false);
     let mut objects = v2::Objects::default();
-    for flag in flags {
-        let mut edit = v2::Edit::default();
-        edit.id = flag.name.into();
-        edit.resume = resume;
-        edit.active = (!resume).then_some(false);
-        objects.edits.push(edit);
-    }
+    objects.edits = vec![edit];
     What::Objects(objects)
 }

@@ -152,6 +152,16 @@ impl Model {
         self.pins.extend(pins);
     }
 
+    /// A reconciliation has given the served documents new versions.
+    pub(super) fn release_again(&mut self, version: u64) {
+        let newest = self.newest();
+        if self.stage.is_some() {
+            self.history.insert(version - 1, self.settled.clone());
+        }
+        self.history.insert(version, newest);
+        self.last_release = None;
+    }
+
     pub(super) fn pause_queue(&mut self, is_paused: bool) {
         self.queue.iter_mut().for_each(|queued| queued.is_paused = is_paused);
     }

@@ -1,6 +1,7 @@
-//! The model test of stops. Its model is one sentence: a stopped flag gives every user its safe value, until an operator
-//! ends the stop by name. It asks the evaluator about what each region serves. `unstopped` has the law of a resume,
-//! and `reviews` that of a review.
+//! The model test of stops. Its model is one sentence: after an acknowledged stop, no client of a current node gets another
+//! value, until the flag is resumed, overridden or deleted by name. That holds through publishes, rollbacks, aborts,
+//! failovers, mirrors, and restores with a reconciliation. It asks the evaluator about what each region serves.
+//! `unstopped` has the law of a resume, and `reviews` that of a review.
 //!
 //! Every other run of a format has a mirror.
 
@@ -17,14 +18,14 @@ use meridian_client::{Config, Error};
 use meridian_model::Format;
 use tokio::time::sleep;
 
-use super::Order;
 use super::calls::{Calls, mirror_source, new_id, options_with};
 use super::flags::{self, FLAGS, Flag};
 use super::journal::Journal;
 use super::operators::OPERATORS;
 use super::reviews;
 use super::unstopped::{self, Unstopped};
-use super::words::{MIRROR, Pace, STAGES};
+use super::words::{MIRROR, Mirror, Pace, STAGES};
+use super::{Order, backup_path, order_restore};
 use crate::nodes;
 use crate::plan::Plan;
 
@@ -62,8 +63,8 @@ struct Write {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Stop {
     Everywhere,
-    /// The running rollout brings it.
-    Arriving,
+    /// Only a rollout has had the flag, so a region may lack it.
+    WhereItExists,
     /// The running rollout lifts it.
     Leaving,
 }
@@ -81,6 +82,9 @@ struct Run {
     values: BTreeMap<Flag, bool>,
     unstopped: BTreeMap<Flag, Unstopped>,
     version: u64,
+    /// What the regions served after the last step.
+    served: Vec<Config>,
+    has_backup: bool,
 }
 
 pub(super) async fn run(
@@ -106,6 +110,8 @@ pub(super) async fn run(
         values,
         unstopped,
         version: 1,
+        served: Vec::new(),
+        has_backup: false,
     };
     let first =
         What::Publish { document: flags::document(format, &mut run.random), is_source: false, over: None };
@@ -129,11 +135,13 @@ impl Run {
         let stage = self.calls.stage().await?;
         let gap = Duration::from_millis(self.random.within(0..10));
         let write = self.draw(stage.is_some());
-        match (self.random.below(20), stage) {
+        match (self.random.below(21), stage) {
+            // Plain JSON has no space for the mark that tells a stop from an author's switch.
+            (20, _) if self.format != Format::Json => self.back_up_or_restore().await?,
             (0..6, Some(stage)) => {
                 self.calls.advance(stage).await?;
                 if stage == STAGES {
-                    self.end_rollout(Stop::Leaving);
+                    self.stops.retain(|_, stop| *stop != Stop::Leaving);
                 }
             }
             (6..9, _) => {
@@ -179,6 +187,36 @@ impl Run {
         Ok(())
     }
 
+    /// An edge in the first region has kept the lost version.
+    async fn back_up_or_restore(&mut self) -> Result<()> {
+        self.has_backup = !self.has_backup;
+        if self.has_backup {
+            return Ok(std::fs::write(backup_path(&self.plan), self.calls.backup().await?)?);
+        }
+        self.count("restores");
+        order_restore(&self.orders, &self.plan).await;
+        self.calls = Calls::new(&self.plan)?;
+        let document = flags::document(self.format, &mut self.random);
+        let what = What::Publish { document, is_source: false, over: None };
+        let early = self.send(&Write { by: OPERATORS[0], what, pace: Pace::Now }).await?;
+        ensure!(early.is_none(), "a publish passes before the reconciliation");
+
+        let lost = &self.served[0];
+        self.calls.reconcile(Some(lost)).await?;
+        // A stop leaves no mark in a document that lacks its flag, or whose author has switched the flag off too.
+        let pinned = self.calls.stopped().await?;
+        self.stops.retain(|flag, stop| {
+            let is_marked = flags::find(self.format, &lost.document, flag.name).get("meridianStop").is_some();
+            *stop != Stop::Leaving && (is_marked || pinned.contains(&flags::id(self.format, flag.name)))
+        });
+        self.stops.values_mut().for_each(|stop| *stop = Stop::WhereItExists);
+        self.unstopped.clear();
+        if self.has_mirror {
+            self.calls.set_mirror(Mirror::Paused, Mirror::Following).await?;
+        }
+        Ok(())
+    }
+
     fn draw(&mut self, is_running: bool) -> Write {
         let flag = self.flag();
         let version = self.version.saturating_sub(self.random.within(0..8)).max(1);
@@ -204,10 +242,7 @@ impl Run {
         };
         let pace = match (&what, self.random.below(3)) {
             (What::Rollback(_) | What::Abort | What::Look(_), _) => Pace::Usual,
-            // The model has one value for all regions.
-            (What::Stop(flag, value), _) if self.values.get(flag).is_some_and(|old| old != value) => {
-                Pace::Now
-            }
+            (What::Stop(..), choice) => [Pace::Usual, Pace::Now, Pace::Queue][choice],
             (_, 0) => Pace::Now,
             _ if !is_running => Pace::Usual,
             (What::Publish { .. }, _) => Pace::Replace,
@@ -242,8 +277,7 @@ impl Run {
                 Ok(Some(answer))
             }
             Err(Error::Refused { findings, reason, .. }) => {
-                let is_stop = matches!((&write.what, write.pace), (What::Stop(..), Pace::Now));
-                ensure!(!is_stop, "a stop is refused as {reason}");
+                ensure!(!matches!(write.what, What::Stop(..)), "a stop is refused as {reason}");
                 let by_stop =
                     findings.iter().find(|it| it.rule == "pin/stops" && it.message.contains(" stopped "));
                 ensure!(by_stop.is_none(), "a stop refuses a write: {by_stop:?}");
@@ -260,23 +294,21 @@ impl Run {
         let effect = answer.effect();
         self.follow_unstopped(write, &answer, stage);
         let is_staged = write.pace != Pace::Now && effect == Effect::Released;
-        match (&write.what, effect) {
-            (_, Effect::Aborted) => self.end_rollout(Stop::Arriving),
-            (What::Look(_), _) if answer.release.as_ref().is_some_and(|it| it.rollback_of > 0) => {
-                self.end_rollout(Stop::Arriving);
-            }
-            (What::Publish { .. } | What::Rollback(_), Effect::Released) if stage.is_some() => {
-                self.stops.values_mut().for_each(|stop| *stop = Stop::Everywhere);
-            }
-            _ => {}
+        let cuts_rollout = match write.what {
+            What::Look(_) => answer.release.as_ref().is_some_and(|it| it.rollback_of > 0),
+            What::Publish { .. } | What::Rollback(_) if effect == Effect::Released => stage.is_some(),
+            _ => effect == Effect::Aborted,
+        };
+        if cuts_rollout {
+            self.stops
+                .values_mut()
+                .filter(|stop| **stop == Stop::Leaving)
+                .for_each(|stop| *stop = Stop::WhereItExists);
         }
         match write.what {
             What::Stop(flag, value) => {
                 self.values.insert(flag, value);
-                let stop = self.stops.entry(flag).or_insert(Stop::Arriving);
-                if !is_staged {
-                    *stop = Stop::Everywhere;
-                }
+                self.stops.insert(flag, Stop::WhereItExists);
             }
             What::Look(_) => {
                 let adopted = answer.pins.iter().filter(|met| met.effect() == PinEffect::Adopted);
@@ -305,7 +337,7 @@ impl Run {
     fn must_wait(&self, flag: Flag, answer: &WriteResponse) -> bool {
         let is_told = answer.warnings.iter().any(|warning| warning.rule == "stop/waits");
         let has_two_forms = if self.has_mirror { None } else { self.unstopped[&flag].has_two_forms() };
-        self.stops.get(&flag).is_some_and(|stop| *stop != Stop::Arriving) && has_two_forms.unwrap_or(is_told)
+        self.stops.contains_key(&flag) && has_two_forms.unwrap_or(is_told)
     }
 
     /// Makes a write in the world without stops.
@@ -366,21 +398,24 @@ impl Run {
         }
     }
 
-    fn end_rollout(&mut self, gone: Stop) {
-        self.stops.retain(|_, stop| *stop != gone);
-        self.stops.values_mut().for_each(|stop| *stop = Stop::Everywhere);
-    }
-
     async fn check(&mut self) -> Result<()> {
         let served = self.calls.served().await?;
         self.version = served[0].release.version;
         self.note(format!("  = version {}, {:?}", self.version, self.stops));
-        for (flag, stop) in self.stops.iter().filter(|(_, stop)| **stop != Stop::Arriving) {
-            self.count("checks of stops");
-            let regions = (1..).zip(&served);
-            for (stage, config) in
-                regions.filter(|(_, it)| *stop == Stop::Everywhere || it.release.version != self.version)
-            {
+        self.check_failovers(&served).await?;
+        let is_running = self.calls.stage().await?.is_some();
+        for (flag, stop) in &mut self.stops {
+            self.journal.borrow_mut().count("checks of stops");
+            let has_flag = |config: &Config| has_flag(self.format, config, *flag);
+            if *stop == Stop::WhereItExists && !is_running && served.iter().all(has_flag) {
+                *stop = Stop::Everywhere;
+            }
+            let is_bound = |config: &Config| match stop {
+                Stop::Everywhere => true,
+                Stop::WhereItExists => has_flag(config),
+                Stop::Leaving => has_flag(config) && config.release.version != self.version,
+            };
+            for (stage, config) in (1..).zip(&served).filter(|(_, config)| is_bound(config)) {
                 let values = flags::evaluate(self.format, &config.document, flag.name)?;
                 ensure!(
                     values.iter().all(|value| value.as_ref() == self.values.get(flag)),
@@ -389,11 +424,26 @@ impl Run {
                 );
             }
         }
-        self.check_resumes(&served).await
+        self.check_resumes(&served, is_running).await?;
+        self.served = served;
+        Ok(())
     }
 
-    async fn check_resumes(&mut self, served: &[Config]) -> Result<()> {
-        let is_running = self.calls.stage().await?.is_some();
+    async fn check_failovers(&self, before: &[Config]) -> Result<()> {
+        let away = self.calls.served_after_failover().await?;
+        // The queue may release a version meanwhile.
+        let after = self.calls.served().await?;
+        for stage in 0..STAGES {
+            let [before, away, after] = [before, &away, &after].map(|served| served[stage].release.version);
+            ensure!(
+                (before..=after).contains(&away),
+                "a failover moves a client from version {before} to {away}"
+            );
+        }
+        Ok(())
+    }
+
+    async fn check_resumes(&mut self, served: &[Config], is_running: bool) -> Result<()> {
         let stopped = self.calls.stopped().await?;
         let newest = &served[0];
         // No region serves the settled document in the last stage.
@@ -502,4 +552,8 @@ impl Run {
     fn count(&self, what: &'static str) {
         self.journal.borrow_mut().count(what);
     }
+}
+
+fn has_flag(format: Format, config: &Config, flag: Flag) -> bool {
+    !flags::find(format, &config.document, flag.name).is_null()
 }

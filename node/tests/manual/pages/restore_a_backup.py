@@ -1,4 +1,4 @@
-"""A version is published after the backup, so the restore has something to lose."""
+"""A flag is stopped after the backup, so the restore has something to lose. An edge keeps that version."""
 
 import json
 
@@ -6,7 +6,8 @@ from page import OPERATOR
 from site_of_page import Site
 
 PAGE = "docs/tasks/restore-a-backup.md"
-AFTER = ["first_cluster"]
+AFTER = ["first_cluster", "edge"]
+EDGE = 7
 
 
 def prepare(site: Site) -> None:
@@ -14,7 +15,8 @@ def prepare(site: Site) -> None:
 
 
 def change_after_backup(site: Site) -> None:
-    site.run("meridian flag disable shop/production checkout")
+    site.run("meridian flag stop shop/production checkout")
+    site.until("the edge has the stop", lambda: read(site, EDGE) != read_published(site))
 
 
 def assert_refused(site: Site, command: str, message: str, on: str = OPERATOR) -> None:
@@ -39,17 +41,23 @@ def read(site: Site, node: int) -> object:
     return json.loads(site.run(f"meridian get shop/production {options} 2>/dev/null"))
 
 
-def backup_is_served(site: Site) -> None:
-    published = json.loads((site.home / "flags.json").read_text())
+def read_published(site: Site) -> object:
+    return json.loads((site.home / "flags.json").read_text())
+
+
+def backup_is_served_and_locked(site: Site) -> None:
     for node in [1, 2, 3]:
-        assert read(site, node) == published, f"node {node} does not serve the document of the backup"
+        assert read(site, node) == read_published(site), f"node {node} does not serve the document of the backup"
+    assert_refused(site, "meridian publish shop/production flags.json --format flagd", "is locked")
+    get = f'meridian get shop/production --endpoints https://10.{EDGE}.0.5:7400 --token "$(cat restorer.token)"'
+    site.until("the edge knows the new token", lambda: "checkout" in site.run(f"{get} || true"))
 
 
 def check(site: Site) -> None:
     """The votes are real if the cluster survives the loss of the restored node."""
     site.power_off("node-1")
-    site.run("meridian flag disable shop/production checkout --deadline 60s")
+    site.run("meridian flag resume shop/production checkout --deadline 60s")
 
 
 AFTER_COMMAND = {"meridian backup acme.backup": change_after_backup, "meridian restore": restore_twice}
-BEFORE_COMMAND = {"member add 10.2.0.5": add_node_with_old_data, "meridian publish": backup_is_served}
+BEFORE_COMMAND = {"member add 10.2.0.5": add_node_with_old_data, "meridian reconcile": backup_is_served_and_locked}

@@ -30,8 +30,12 @@ fn one_region_has_stages_only_with_canary_keys() {
     at.run("key create ENV --job --label j").ok();
     at.run("key create ENV --label s").ok();
     let listed = at.run("key list ENV --output json").json();
-    let mut kinds =
-        Vec::from_iter(listed["keys"].as_array().unwrap().iter().map(|key| key["kind"].as_str().unwrap()));
+    let mut kinds = listed["keys"]
+        .as_array()
+        .unwrap()
+        .iter()
+        .map(|key| key["kind"].as_str().unwrap())
+        .collect::<Vec<_>>();
     kinds.sort_unstable();
     assert_eq!(kinds, ["canary", "canary", "job", "service"]);
     assert!(!at.run("rollout policy set one --bake 5m").ok().contains("warning"));

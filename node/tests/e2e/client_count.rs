@@ -11,7 +11,7 @@ const ON: &str = r#"{"cart": true, "pool": 8}"#;
 const STOP: &str = "flag stop shop/live cart --now --reason INC-7";
 
 fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
-    cluster.meridian(&Vec::from_iter(line.split(' ')))
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>())
 }
 
 /// The missing clients in the last table of a wait.

@@ -70,7 +70,7 @@ fn empty_variables_and_stray_commas_are_harmless() {
     let of_lists = |line: &&str| line.contains(" list from ");
     let names = interface.lines().filter(|line| !of_lists(line)).flat_map(words);
     let mut variables =
-        Vec::from_iter(names.filter(|word| word.starts_with("MERIDIAN_")).map(|name| (name, "")));
+        names.filter(|word| word.starts_with("MERIDIAN_")).map(|name| (name, "")).collect::<Vec<_>>();
     assert!(
         variables.contains(&("MERIDIAN_OUTPUT", "")) && variables.contains(&("MERIDIAN_LISTEN__GRPC", ""))
     );

@@ -26,7 +26,7 @@ impl User {
     }
 
     fn run(&self, line: &str) -> CommandOutput {
-        self.run_with(&[], &Vec::from_iter(line.split_whitespace()))
+        self.run_with(&[], &line.split_whitespace().collect::<Vec<_>>())
     }
 
     fn set(&self, name: &str, cluster: &Cluster, option: &str, value: &str) {

@@ -152,12 +152,12 @@ fn dev_suggestions_work_when_pasted_with_a_space_in_the_path() {
     let home = directory.path().join("Ann's cluster");
     let options = ["--regions=solo", "--base-port=0", "--tls=mutual", "--until-stdin-closes"];
     let mut dev = Process::start(["dev", "--data-dir", home.to_str().unwrap()].into_iter().chain(options));
-    let banner = Vec::from_iter(std::iter::from_fn(|| dev.line().filter(|line| !line.is_empty())));
+    let banner = std::iter::from_fn(|| dev.line().filter(|line| !line.is_empty())).collect::<Vec<_>>();
     assert!(banner.len() <= 12, "{banner:#?}");
 
     let indented = banner.iter().map(String::as_str).filter(|line| line.starts_with("  "));
     let in_backticks = banner.iter().filter_map(|line| line.split('`').nth(1));
-    let script = Vec::from_iter(indented.chain(in_backticks)).join("\n");
+    let script = indented.chain(in_backticks).collect::<Vec<_>>().join("\n");
     let mut shell = Command::new("sh");
     let pasted = shell
         .args(["-ec", &script])

@@ -144,7 +144,7 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
         return skip("cannot mount a file system in a user namespace");
     };
     let cluster = cluster.start();
-    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split(' ')));
+    let run = |line: &str| cluster.meridian(&line.split(' ').collect::<Vec<_>>());
     cluster.seed_release("1");
     run("project create pay").ok();
     run("env create pay/live").ok();
@@ -154,7 +154,8 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     // More flags than the facts of a write list.
     let poll = |state: &str, owner: &str| {
         let flag = serde_json::json!({"state": state, "variants": {"on": true}, "defaultVariant": "on"});
-        let flags = serde_json::Map::from_iter((0..70).map(|number| (format!("f{number}"), flag.clone())));
+        let flags =
+            (0..70).map(|number| (format!("f{number}"), flag.clone())).collect::<serde_json::Map<_, _>>();
         let source = file(serde_json::json!({"flags": flags, "metadata": {"owner": owner}}).to_string());
         run(&format!("mirror run pay/copy --from flagd --url {} --once", source.path().display()))
     };
@@ -162,7 +163,7 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
     poll("ENABLED", "payments").ok();
 
     let noise = |length| {
-        format!("\"{}\"", String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(length)))
+        format!("\"{}\"", std::iter::repeat_with(fastrand::alphanumeric).take(length).collect::<String>())
     };
     let mut publishes = std::iter::repeat_with(|| cluster.publish(&noise(1_000_000))).take(40);
     let refused = publishes.find(|publish| publish.code != 0).expect("40 MB do not fit");
@@ -207,7 +208,7 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
 fn backup_waits_while_the_node_makes_progress() {
     let cluster = ManualCluster::seeded(1, "1");
     for _ in 0..10 {
-        let noise = String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(500_000));
+        let noise = std::iter::repeat_with(fastrand::alphanumeric).take(500_000).collect::<String>();
         cluster.publish(&format!("\"{noise}\"")).ok();
     }
     let node = &cluster.nodes[0];
@@ -309,7 +310,7 @@ fn publish_on_slow_disks(cluster: &ManualCluster, delay: &str, files: usize) {
     let first_terms = terms(nodes);
     let mut random = fastrand::Rng::with_seed(1);
     // It compresses to 3 MB.
-    let noise = String::from_iter(std::iter::repeat_with(|| random.alphanumeric()).take(4_100_000));
+    let noise = std::iter::repeat_with(|| random.alphanumeric()).take(4_100_000).collect::<String>();
     let publishes = (files << 24) / 3_000_000 + 1;
     for number in 1..=publishes {
         cluster.publish_within(&format!(r#"[{number},"{noise}"]"#), "2m").ok();

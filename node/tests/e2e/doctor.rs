@@ -131,7 +131,7 @@ fn doctor_unhealthy_cluster_reports_each_problem() {
 #[test]
 fn status_and_doctor_show_edges_and_expiring_credentials() {
     let cluster = ManualCluster::seeded(1, "1");
-    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split_whitespace()));
+    let run = |line: &str| cluster.meridian(&line.split_whitespace().collect::<Vec<_>>());
     let doctor = || run("doctor --output json");
     wait_for(0, &[("credentials", "ok", "no key or token")], doctor);
 
@@ -150,7 +150,8 @@ fn status_and_doctor_show_edges_and_expiring_credentials() {
     let found = wait_for(0, &expected, doctor);
     run("status --check").says(&["\nEDGE ", " connected ", "EXPIRING: key ", " UTC); last used "]);
     let status = run("status --output json").json();
-    let labels = Vec::from_iter(status["expiring"].as_array().unwrap().iter().map(|it| it["name"].clone()));
+    let labels =
+        status["expiring"].as_array().unwrap().iter().map(|it| it["name"].clone()).collect::<Vec<_>>();
     assert_eq!(labels, ["web", "unused"]);
     assert_eq!(status["edges"][0]["region"], "r1");
 

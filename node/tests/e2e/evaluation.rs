@@ -17,7 +17,7 @@ const FLAGS: &str = "/ofrep/v1/evaluate/flags";
 const TESTER: &str = "tester@shop.example";
 
 fn run(cluster: &ManualCluster, line: &str) -> String {
-    cluster.meridian(&Vec::from_iter(line.split(' '))).ok().trim().to_owned()
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok().trim().to_owned()
 }
 
 fn publish(cluster: &ManualCluster, format: &str, document: &Value) {
@@ -52,7 +52,7 @@ fn features(count: usize) -> Value {
     let tester = json!({"contextName": "email", "operator": "IN", "values": [TESTER]});
     let strategy = json!({"name": "default", "constraints": [tester]});
     let feature = |n| json!({"name": format!("f{n}"), "enabled": true, "strategies": [strategy]});
-    json!({"version": 2, "features": Vec::from_iter((0..count).map(feature))})
+    json!({"version": 2, "features": (0..count).map(feature).collect::<Vec<_>>()})
 }
 
 struct Answer {
@@ -71,7 +71,7 @@ impl Answer {
 fn ask(node: &Node, what: &str, key: &str, header: &str, body: &str) -> Answer {
     let headers =
         [&*format!("authorization: Bearer {key}"), &format!("content-length: {}", body.len()), header];
-    let headers = Vec::from_iter(headers.into_iter().filter(|header| !header.is_empty()));
+    let headers = headers.into_iter().filter(|header| !header.is_empty()).collect::<Vec<_>>();
     let text = http_exchange(&node.listen.http.to_string(), what, &headers, body).unwrap();
     assert!(!text.contains(TESTER) && !text.contains(key), "{what}: {text}");
     let (head, body) = text.split_once("\r\n\r\n").unwrap();

@@ -66,7 +66,7 @@ fn configure(node: &Node, text: &str) {
 }
 
 fn run(cluster: &ManualCluster, line: &str) -> String {
-    cluster.meridian(&Vec::from_iter(line.split(' '))).ok().trim().to_owned()
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok().trim().to_owned()
 }
 
 fn send(node: &Node, key: &str, events: Vec<Value>) -> u16 {
@@ -202,7 +202,7 @@ fn checks_without_exposures_are_a_use_unless_a_client_side_sdk_reports_them() {
     let cluster = ManualCluster::seeded(1, "1");
     run(&cluster, "env create shop/web");
     let publish = |names: &[&str]| {
-        let document = file(gates(&Vec::from_iter(names.iter().map(|name| (*name, true)))));
+        let document = file(gates(&names.iter().map(|name| (*name, true)).collect::<Vec<_>>()));
         let line = ["publish", "shop/web", document.path().to_str().unwrap(), "--format", "statsig"];
         let published = cluster.meridian(&line);
         published.stdout + &published.stderr

@@ -32,7 +32,7 @@ impl Place {
 
     #[track_caller]
     fn run(&self, line: &str) -> String {
-        shared().meridian(&Vec::from_iter(line.replace("ENV", &self.0).split(' '))).ok()
+        shared().meridian(&line.replace("ENV", &self.0).split(' ').collect::<Vec<_>>()).ok()
     }
 
     #[track_caller]
@@ -68,8 +68,8 @@ fn column(rows: &Value, pointer: &str) -> Value {
 
 #[test]
 fn list_says_who_gets_what_and_who_changed_it_last() {
-    let names = Vec::from_iter((0..80).map(|number| format!("step-{number:02}")));
-    let mut flags = Value::from_iter(names.iter().map(|name| (name.clone(), flag("on"))));
+    let names = (0..80).map(|number| format!("step-{number:02}")).collect::<Vec<_>>();
+    let mut flags = names.iter().map(|name| (name.clone(), flag("on"))).collect::<Value>();
     flags["new_flow"] = flag("off");
     flags["search"] = flag("on");
     flags["search"]["metadata"] = json!({"description": "Faster Results"});

@@ -188,7 +188,7 @@ fn object_with_two_pins_is_listed_once() {
     assert_eq!(pins(&at), ["entry/cart", "entry/cart"]);
     for command in ["plan DIR", "drift DIR"] {
         let text = at.run(command).stdout;
-        let pinned = Vec::from_iter(text.lines().filter(|line| line.trim_start().starts_with("pinned ")));
+        let pinned = text.lines().filter(|line| line.trim_start().starts_with("pinned ")).collect::<Vec<_>>();
         assert!(matches!(pinned[..], [line] if line.contains("slow") && line.contains("broken")), "{text}");
     }
     assert_eq!(at.run("plan DIR").stdout.matches("needs --over entry/cart").count(), 1);
@@ -205,7 +205,7 @@ fn advice_of_staged_write_puts_the_pinned_change_back() {
         let output = commit(&at, shop(11, 1)).run("apply DIR");
         let said = output.stdout + &output.stderr;
         let warning = said.lines().find(|line| line.ends_with("(pin/ended)")).expect(&said);
-        let advice = Vec::from_iter(warning.split('`').filter_map(|it| it.strip_prefix("meridian ")));
+        let advice = warning.split('`').filter_map(|it| it.strip_prefix("meridian ")).collect::<Vec<_>>();
         if is_rolled_out {
             at.finish_rollout();
         }

@@ -76,7 +76,7 @@ fn wait_lets_queue_go_first_and_keeps_its_change() {
 
 #[test]
 fn wait_checks_document_against_end_of_rollout() {
-    let entries = |count: u32| Value::from_iter((0..count).map(|number| (format!("k{number}"), json!(1))));
+    let entries = |count: u32| (0..count).map(|number| (format!("k{number}"), json!(1))).collect::<Value>();
     let at = Fixture::staged("shrunk", "json", &entries(40).to_string());
     commit(&at, entries(20)).run("apply DIR --accept removed,changed --reason closed").ok();
     commit(&at, entries(19)).write("shrunk/free.json", "[1]");

@@ -44,7 +44,7 @@ impl Shell {
         let text = |key: &str| made[key].as_str().unwrap().to_owned();
         let endpoints = made["endpoints"].as_array().unwrap().iter().map(|it| it.as_str().unwrap());
         shell.variables = vec![
-            ("MERIDIAN_ENDPOINTS", Vec::from_iter(endpoints).join(",")),
+            ("MERIDIAN_ENDPOINTS", endpoints.collect::<Vec<_>>().join(",")),
             ("MERIDIAN_TOKEN", text("operator_token")),
             ("MERIDIAN_CA", text("ca_file")),
         ];
@@ -75,8 +75,9 @@ impl Shell {
     }
 
     fn run(&self, line: &str) -> CommandOutput {
-        let variables = Vec::from_iter(self.variables.iter().map(|(name, value)| (*name, value.as_str())));
-        meridian_with(&variables, &Vec::from_iter(self.words(line).iter().map(String::as_str)))
+        let variables =
+            self.variables.iter().map(|(name, value)| (*name, value.as_str())).collect::<Vec<_>>();
+        meridian_with(&variables, &self.words(line).iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     fn start(&self, line: &str) -> Process {

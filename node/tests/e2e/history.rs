@@ -8,13 +8,13 @@ use serde_json::json;
 use super::support::{ManualCluster, Node, file, http_get_with, until};
 
 fn run(cluster: &ManualCluster, line: &str) -> String {
-    cluster.meridian(&Vec::from_iter(line.split(' '))).ok().trim().to_owned()
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok().trim().to_owned()
 }
 
 /// About 40 KB that hardly compress.
 fn noise(seed: u64) -> String {
     let mut random = fastrand::Rng::with_seed(seed);
-    String::from_iter(std::iter::repeat_with(|| random.alphanumeric()).take(40_000))
+    std::iter::repeat_with(|| random.alphanumeric()).take(40_000).collect::<String>()
 }
 
 fn document(version: u64) -> String {
@@ -115,7 +115,7 @@ fn edges_and_agents_get_a_change_as_a_patch() {
 fn key_without_history_reads_only_the_served_release_also_after_a_rotation_and_a_restart() {
     let mut cluster = ManualCluster::seeded(1, r#"{"password":"made-up"}"#);
     cluster.publish(r#"{"password":"","banner":"Sale"}"#).ok();
-    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split(' ')));
+    let run = |line: &str| cluster.meridian(&line.split(' ').collect::<Vec<_>>());
     let of_server = run("key create shop/live").ok();
     let of_page = run("key create shop/live --job --no-history --output json").json();
     let rotated = run(&format!("key rotate {}", of_page["id"].as_str().unwrap())).ok();

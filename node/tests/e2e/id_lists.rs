@@ -190,7 +190,7 @@ fn id_list_export_that_matches_no_user_is_shown() {
     let removed = run("remove", &export, &["--output", "json"]).json();
     assert_eq!([&removed["first_id"], &removed["last_id"]], ["1001.0", "1002.0"]);
     let rules = removed["warnings"].as_array().unwrap().iter().map(|warning| &warning["rule"]);
-    assert_eq!(Vec::from_iter(rules), ["id-list/none-removed", "id-list/doubtful-id"]);
+    assert_eq!(rules.collect::<Vec<_>>(), ["id-list/none-removed", "id-list/doubtful-id"]);
     for command in ["plan", "apply"] {
         let said = cluster.meridian(&[command, directory, "--accept", "removed", "--over", "beta"]);
         assert!(format!("{}{}", said.stdout, said.stderr).contains(WARNING), "{said:?}");

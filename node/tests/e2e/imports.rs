@@ -40,7 +40,7 @@ fn repeated_import_succeeds_only_for_an_identical_key() {
     let import = |environment: &str, options: &str| {
         let line =
             format!("key create {environment} --import secret-that-is-imported-twice -o json {options}");
-        shared().meridian(&Vec::from_iter(line.split(' ')))
+        shared().meridian(&line.split(' ').collect::<Vec<_>>())
     };
     let options = "--label web --target web --expires 90d --job";
     assert_eq!(import(&own, options).json(), import(&own, options).json());

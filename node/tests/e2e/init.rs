@@ -111,7 +111,7 @@ fn lines_that_init_prints_work_with_a_space_in_the_path() {
     let is_pasted = |line: &&str| {
         ["  export ", "  meridian cert", "  meridian serve"].iter().any(|it| line.starts_with(it))
     };
-    let lines = Vec::from_iter(said.lines().filter(is_pasted)).join("\n");
+    let lines = said.lines().filter(is_pasted).collect::<Vec<_>>().join("\n");
     let script = format!(
         r#"meridian() {{ "$0" "$@"; }}
         {}

@@ -13,7 +13,7 @@ const ORDINARY_BYTES: usize = 4_190_000;
 /// A document of this length with the switch `cart`. `noise_bytes` of it hardly compress.
 fn document(price: u32, bytes: usize, noise_bytes: usize) -> String {
     let mut random = fastrand::Rng::with_seed(1);
-    let noise = String::from_iter(std::iter::repeat_with(|| random.alphanumeric()).take(noise_bytes));
+    let noise = std::iter::repeat_with(|| random.alphanumeric()).take(noise_bytes).collect::<String>();
     let head = format!(r#"{{"cart":{{"enabled":true}},"price":{price},"text":"{noise}"#);
     format!(r#"{head}{}"}}"#, "x".repeat(bytes - head.len() - 2))
 }

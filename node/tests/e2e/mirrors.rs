@@ -68,7 +68,7 @@ impl Mirrored {
     }
 
     fn run(&self, line: &str) -> CommandOutput {
-        self.cluster.meridian(&Vec::from_iter(self.words(line).iter().map(String::as_str)))
+        self.cluster.meridian(&self.words(line).iter().map(String::as_str).collect::<Vec<_>>())
     }
 
     fn start(&self, line: &str) -> Process {
@@ -324,7 +324,7 @@ fn change_that_is_too_large_to_pin_pauses_the_mirror() {
     for number in [1, 2] {
         let flag = json!({"state": "ENABLED", "variants": {"v": number}, "defaultVariant": "v"});
         vendor.serve(
-            json!({"flags": Value::from_iter((0..501).map(|name| (format!("f{name}"), flag.clone())))}),
+            json!({"flags": (0..501).map(|name| (format!("f{name}"), flag.clone())).collect::<Value>()}),
         );
         it.once().ok();
     }

@@ -10,9 +10,9 @@ struct Environment<'a>(&'a Cluster, String);
 impl Environment<'_> {
     /// Runs `COMMAND… PROJECT/ENV ARGUMENTS…`. Both are split at spaces.
     fn run(&self, command: &str, arguments: &str) -> CommandOutput {
-        self.0.meridian(&Vec::from_iter(
-            command.split(' ').chain([&*self.1]).chain(arguments.split_terminator(' ')),
-        ))
+        self.0.meridian(
+            &command.split(' ').chain([&*self.1]).chain(arguments.split_terminator(' ')).collect::<Vec<_>>(),
+        )
     }
 
     fn json(&self, command: &str, arguments: &str) -> Value {
@@ -82,7 +82,8 @@ fn segment_in_use_is_deleted_only_with_its_referrers() {
     shop.set(json!({"gate/checkout": null, "gate/new_search": {"type": "feature_gate"}}), "")
         .fails(5, &["new_search"]);
     assert_eq!(shop.json("flag delete", "segment:staff new_search staff_tools upload_limits")["version"], 2);
-    let conditions = Vec::from_iter(shop.document()["condition_map"].as_object().unwrap().keys().cloned());
+    let conditions =
+        shop.document()["condition_map"].as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     assert_eq!(conditions, ["button_colour_first_half", "button_colour_second_half", "everyone"]);
 }
 
@@ -95,7 +96,7 @@ fn switch_changes_one_line_and_rolls_back_alone() {
     assert!(answer.ends_with(end), "{answer}");
     let after = shop.run("get", "").ok();
     let lines = before.lines().zip(after.lines()).filter(|(old, new)| old != new);
-    assert_eq!(Vec::from_iter(lines), [("      \"enabled\": true,", "      \"enabled\": false,")]);
+    assert_eq!(lines.collect::<Vec<_>>(), [("      \"enabled\": true,", "      \"enabled\": false,")]);
     assert_eq!(shop.json("history", "")["releases"][0]["message"], "gate/checkout off: slow");
 
     shop.run("flag disable", "new_search").ok();
@@ -243,13 +244,16 @@ fn writers_lose_nothing_and_one_rival_wins_while_leaders_die() {
         });
         let mut requests: Vec<_> = requests.collect();
         fastrand::shuffle(&mut requests);
-        let lines = Vec::from_iter(requests.iter().map(|(objects, _, id)| {
-            ["object", "set", "shop/live", objects.path().to_str().unwrap(), "--request-id", id]
-        }));
+        let lines = requests
+            .iter()
+            .map(|(objects, _, id)| {
+                ["object", "set", "shop/live", objects.path().to_str().unwrap(), "--request-id", id]
+            })
+            .collect::<Vec<_>>();
         let leader = cluster.leader();
-        let mut running = Vec::from_iter(lines.iter().map(|line| cluster.spawn(line))).into_iter();
+        let mut running = lines.iter().map(|line| cluster.spawn(line)).collect::<Vec<_>>().into_iter();
         let mut ended =
-            Vec::from_iter(running.by_ref().take(fastrand::usize(1..4)).map(|writer| writer.finish()));
+            running.by_ref().take(fastrand::usize(1..4)).map(|writer| writer.finish()).collect::<Vec<_>>();
         cluster.nodes[leader].kill();
         ended.extend(running.map(|writer| writer.finish()));
         let mut done = 0;

@@ -201,9 +201,9 @@ fn publisher_needs_a_reason_for_a_laxer_policy() {
 #[test]
 fn flag_history_finds_each_flag_of_a_large_change() {
     let team = Team::new("pins-history");
-    let names = Vec::from_iter((0..80).map(|number| format!("step-{number:02}")));
+    let names = (0..80).map(|number| format!("step-{number:02}")).collect::<Vec<_>>();
     let added =
-        Value::from_iter(names.iter().map(|name| (format!("entry/{name}"), json!({"enabled": true}))));
+        names.iter().map(|name| (format!("entry/{name}"), json!({"enabled": true}))).collect::<Value>();
     team.ann.with_file("object set ENV FILE", &added).ok();
     team.bob.run(&format!("flag disable ENV {} --message incident", names.join(" "))).ok();
     team.ann.run("flag enable ENV banner").ok();
@@ -211,7 +211,8 @@ fn flag_history_finds_each_flag_of_a_large_change() {
     let history = team.ann.json("flag history ENV step-79");
     assert_eq!(history["id"], "entry/step-79");
     let releases = history["releases"].as_array().unwrap();
-    let rows = Value::from_iter(releases.iter().map(|it| json!([it["version"], it["change"], it["origin"]])));
+    let rows =
+        releases.iter().map(|it| json!([it["version"], it["change"], it["origin"]])).collect::<Value>();
     assert_eq!(rows, json!([[3, "off", "objects"], [2, "added", "objects"]]));
     let newest = team.ann.run("flag history ENV step-79 --limit 1").says(&["pins-history-bob", "incident"]);
     assert_eq!(newest.lines().count(), 2);

@@ -9,7 +9,7 @@ use super::support::{CommandOutput, ManualCluster, meridian, until};
 
 fn flags(names: &[&str], limit: u64) -> String {
     let switch = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
-    let mut flags = Value::from_iter(names.iter().map(|name| (*name, switch.clone())));
+    let mut flags = names.iter().map(|name| (*name, switch.clone())).collect::<Value>();
     flags["limit"] = json!({"state": "ENABLED", "variants": {"usual": limit}, "defaultVariant": "usual"});
     json!({"flags": flags}).to_string()
 }

@@ -30,18 +30,18 @@ fn check_page(page: &str, expected: &str) {
 
 fn parse_rows(text: &str) -> BTreeMap<String, Row> {
     let lines = text.lines().filter(|line| line.starts_with("| `"));
-    let rows = lines.map(|line| Row::from_iter(line[2..line.len() - 2].split(" | ").map(str::to_owned)));
+    let rows = lines.map(|line| line[2..line.len() - 2].split(" | ").map(str::to_owned).collect::<Row>());
     rows.map(|row| (row[0].clone(), row)).collect()
 }
 
 /// Replaces the rows of the page's first tables. Cells that the program does not supply keep their text.
 fn check_tables<const N: usize>(page: &str, tables: [Vec<Row>; N]) {
-    let mut blocks = Vec::from_iter(read(page).trim_end().split("\n\n").map(str::to_owned));
+    let mut blocks = read(page).trim_end().split("\n\n").map(str::to_owned).collect::<Vec<_>>();
     let mut old_tables = blocks.iter_mut().filter(|block| block.starts_with('|'));
     for rows in tables {
         let block = old_tables.next().expect("the page has a heading row for each table");
         let old = parse_rows(block);
-        let mut lines = Vec::from_iter(block.lines().take(2).map(str::to_owned));
+        let mut lines = block.lines().take(2).map(str::to_owned).collect::<Vec<_>>();
         for mut row in rows {
             row.extend(old.get(&row[0]).into_iter().flatten().skip(row.len()).cloned());
             row.resize(lines[1].matches("---").count(), "?".to_owned());
@@ -95,9 +95,9 @@ fn errors_page_is_current() {
 #[test]
 fn commands_page_is_current() {
     let help = |command: &str| {
-        let line = Vec::from_iter(["help"].into_iter().chain(command.split_whitespace()));
+        let line = ["help"].into_iter().chain(command.split_whitespace()).collect::<Vec<_>>();
         let text = meridian_with(&[("COLUMNS", "110")], &line).ok();
-        Vec::from_iter(text.lines().map(str::trim_end)).join("\n")
+        text.lines().map(str::trim_end).collect::<Vec<_>>().join("\n")
     };
     let root = help("");
     // Every command repeats these parts, which the page has once.
@@ -158,7 +158,7 @@ fn metrics_page_is_current() {
         let kind = lines.next().unwrap().rsplit(' ').next().unwrap();
         let key = format!("`{name}`");
         let pairs = lines.filter_map(|line| line.split_once('{')).flat_map(|(_, labels)| labels.split(','));
-        let mut labels = BTreeSet::from_iter(pairs.filter_map(|pair| Some(pair.split_once('=')?.0)));
+        let mut labels = pairs.filter_map(|pair| Some(pair.split_once('=')?.0)).collect::<BTreeSet<_>>();
         labels.extend(rows.get(&key).into_iter().flat_map(|row| row[2].split_terminator(", ")));
         labels.remove("le");
         let row = [&key, kind, &Vec::from_iter(labels).join(", "), help].map(str::to_owned);
@@ -173,7 +173,7 @@ fn dashboard_queries_only_exported_metrics() {
     serde_json::from_str::<serde_json::Value>(&dashboard).unwrap();
     let words = dashboard.split(|c: char| !c.is_ascii_alphanumeric() && c != '_');
     let names =
-        BTreeSet::from_iter(words.filter(|it| it.starts_with("meridian_") || it.starts_with("process_")));
+        words.filter(|it| it.starts_with("meridian_") || it.starts_with("process_")).collect::<BTreeSet<_>>();
     assert!(names.len() > 20, "{names:?}");
     for name in names {
         let mut families = ["", "_bucket", "_sum", "_count"].iter().filter_map(|end| name.strip_suffix(end));

@@ -24,7 +24,7 @@ fn report_counts_at_any_member_for_a_stream_of_the_same_key() {
     };
     let wait = || {
         let line = "rollout wait shop/live --version 1 --until clients:100% --wait-for 1s";
-        let waited = cluster.meridian(&Vec::from_iter(line.split(' ')));
+        let waited = cluster.meridian(&line.split(' ').collect::<Vec<_>>());
         waited.stdout + &waited.stderr
     };
 

@@ -69,7 +69,7 @@ fn waiver_after_each_restore_reaches_clients_of_lost_versions() {
         let of_node = events(node, &bearer, held);
         until("no holder of the lost version counts as updated", || {
             let wait = "rollout wait shop/live --version 2 --until clients:100% --wait-for 1s";
-            let late = cluster.meridian(&Vec::from_iter(wait.split(' ')));
+            let late = cluster.meridian(&wait.split(' ').collect::<Vec<_>>());
             late.stderr.contains("not in time: 0 of")
                 && ["that no member knows", "that its node does not know"]
                     .iter()

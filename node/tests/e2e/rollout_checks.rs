@@ -104,7 +104,7 @@ fn required_check_holds_until_it_passes_after_the_bake_time() {
         running: false,
     };
     let described = Runtime::new().unwrap().block_on(async { client(&at).describe_rollouts(asked).await });
-    assert_eq!(Vec::from_iter(described.unwrap().verdicts()), [StageVerdict::TestedNothing; 2]);
+    assert_eq!(described.unwrap().verdicts().collect::<Vec<_>>(), [StageVerdict::TestedNothing; 2]);
     check(&at, "erors", "true", &[]).fails(3, &["requires no check erors", "it requires errors"]);
     check(&at, "errors", "false", &[]).says(&["done: all regions serve"]);
 }
@@ -193,6 +193,6 @@ fn refused_publish_has_fact_and_remedies_apart() {
     let refused = published.unwrap_err();
     assert_eq!(refused.code, Some(tonic::Code::FailedPrecondition));
     let advice = refused.advice.unwrap();
-    assert_eq!(Vec::from_iter(advice.remedies()), [Remedy::Wait, Remedy::Replace, Remedy::Now]);
+    assert_eq!(advice.remedies().collect::<Vec<_>>(), [Remedy::Wait, Remedy::Replace, Remedy::Now]);
     assert!(refused.error.to_string().starts_with(&format!("{}: wait with ", advice.fact)), "{advice:?}");
 }

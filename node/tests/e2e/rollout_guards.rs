@@ -26,7 +26,7 @@ impl<'a> Environment<'a> {
     }
 
     fn publish(&self, names: &[&str], options: &[&str]) -> CommandOutput {
-        let document = file(gates(&Vec::from_iter(names.iter().map(|name| (*name, true)))));
+        let document = file(gates(&names.iter().map(|name| (*name, true)).collect::<Vec<_>>()));
         let line = ["publish", &self.name, document.path().to_str().unwrap(), "--format", "statsig"];
         self.cluster.meridian(&[&line, options].concat())
     }
@@ -63,7 +63,7 @@ impl<'a> Environment<'a> {
 /// Leaves out the guard of the service levels, because a slow machine misses them.
 fn set_policy(cluster: &ManualCluster, stage: &str, bake: &str) {
     let line = format!("rollout policy set default --stages {stage} --bake {bake} --guard service-level=off");
-    cluster.meridian(&Vec::from_iter(line.split(' '))).ok();
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok();
 }
 
 fn crash_loop_reverts(shop: &Environment<'_>, edge: &Node) {

@@ -20,7 +20,7 @@ impl Token<'_> {
 
     fn run(&self, line: &str) -> CommandOutput {
         let variables = [("MERIDIAN_ENDPOINTS", self.cluster.solo()), ("MERIDIAN_TOKEN", &self.secret)];
-        meridian_with(&variables, &Vec::from_iter(line.split_whitespace()))
+        meridian_with(&variables, &line.split_whitespace().collect::<Vec<_>>())
     }
 
     fn json(&self, line: &str) -> Value {
@@ -74,7 +74,7 @@ fn token_of_an_environment_sees_and_changes_no_other() {
         crate::support::Process::start_with(&variables, ["events", "tail", "narrow", "--output", "json"]);
     dev.publish("narrow/staging", 3).ok();
     let lines = std::iter::from_fn(|| events.line()).take_while(|line| !line.contains("version 4"));
-    assert_eq!(Vec::from_iter(lines.filter(|line| !line.contains("staging"))), [""; 0]);
+    assert_eq!(lines.filter(|line| !line.contains("staging")).collect::<Vec<_>>(), [""; 0]);
 
     dev.create("ci --role publisher --project narrow/staging");
     dev.run("operator create ci --role reader --project narrow").fails(6, &["an admin of project narrow"]);

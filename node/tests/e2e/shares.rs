@@ -51,13 +51,13 @@ impl<'a> Tenant<'a> {
 
     fn run(&self, line: &str) -> CommandOutput {
         let variables = [("MERIDIAN_ENDPOINTS", self.cluster.solo()), ("MERIDIAN_TOKEN", &self.token)];
-        meridian_with(&variables, &Vec::from_iter(line.split_whitespace()))
+        meridian_with(&variables, &line.split_whitespace().collect::<Vec<_>>())
     }
 
     /// Each client repeats one of the calls.
     fn flood(&self, runtime: &Runtime, calls: &[Call], clients: usize) -> Flood {
         let sent = Arc::new(AtomicU64::new(0));
-        let connections = Vec::from_iter((0..8).map(|_| runtime.block_on(admin(self.cluster.solo()))));
+        let connections = (0..8).map(|_| runtime.block_on(admin(self.cluster.solo()))).collect::<Vec<_>>();
         let mut running = JoinSet::new();
         for (&call, connection) in calls.iter().cycle().zip(connections.iter().cycle()).take(clients) {
             let mut client = connection.clone();
@@ -126,7 +126,7 @@ fn project_works_while_another_floods() {
         runtime
             .block_on(async { admin(cluster.solo()).await.tail_events(bearer(&tenant.token, request)).await })
     };
-    let streams = Vec::from_iter((0..16).map(|_| tail(&loud).unwrap()));
+    let streams = (0..16).map(|_| tail(&loud).unwrap()).collect::<Vec<_>>();
     assert!(tail(&loud).unwrap_err().message().contains("too many open event streams of project loud"));
     tail(&calm).unwrap();
     drop(streams);
@@ -143,7 +143,7 @@ fn project_works_while_another_floods() {
 
     let records = calm.run("audit tail --output json").ok();
     let action = |line: &str| serde_json::from_str::<Value>(line).unwrap()["action"].clone();
-    let actions = Vec::from_iter(records.lines().map(action));
+    let actions = records.lines().map(action).collect::<Vec<_>>();
     assert_eq!(actions[actions.len() - 3..], ["publish", "publish-now", "change-id-list"]);
     cluster.meridian(&["audit", "verify"]).ok();
 }
@@ -154,7 +154,7 @@ fn request_bytes_of_a_project_leave_capacity_for_another() {
     let [loud, calm] = ["loud", "calm"].map(|project| Tenant::new(&cluster, project));
     let tokens =
         (0..5).map(|nth| loud.run(&format!("operator create ci-{nth} --role publisher --project loud")).ok());
-    let tokens = Vec::from_iter(tokens);
+    let tokens = tokens.collect::<Vec<_>>();
     let runtime = Runtime::new().unwrap();
     let channel = runtime.block_on(channel(cluster.solo()));
     // Each upload declares 4 MiB and then stalls. Together they would take more than the node has.
@@ -191,7 +191,7 @@ fn node_tells_a_project_what_it_holds_and_nothing_of_others() {
         let mut client = AdminServiceClient::new(channel(cluster.solo()).await);
         client.get_projects(bearer(&shop.token, request)).await.unwrap().into_inner()
     });
-    assert_eq!(Vec::from_iter(found.projects.iter().map(|project| &*project.name)), ["shop"]);
+    assert_eq!(found.projects.iter().map(|project| &*project.name).collect::<Vec<_>>(), ["shop"]);
     let own = &found.usage["shop"];
     assert_eq!((found.usage.len(), own.environments, own.lists, own.ids), (1, 1, 1, 2));
     assert_eq!(found.total.unwrap().ids, 3);

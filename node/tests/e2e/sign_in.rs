@@ -332,7 +332,7 @@ struct Answer {
 impl Answer {
     /// The header that a browser sends from then on.
     fn cookie(&self) -> String {
-        let pairs = Vec::from_iter(self.cookies.iter().map(|line| line.split(';').next().unwrap()));
+        let pairs = self.cookies.iter().map(|line| line.split(';').next().unwrap()).collect::<Vec<_>>();
         format!("cookie: {}", pairs.join("; "))
     }
 }

@@ -15,7 +15,7 @@ use super::support::{
 const PROJECT: &str = include_str!("../../evaluation/tests/evaluation/statsig.json");
 
 fn run(cluster: &ManualCluster, line: &str) -> String {
-    cluster.meridian(&Vec::from_iter(line.split(' '))).ok().trim().to_owned()
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok().trim().to_owned()
 }
 
 /// Returns the warnings.
@@ -90,8 +90,8 @@ fn browsers_and_phones_get_values_and_no_rules() {
 
     // The body of a browser is reversed base64 of Latin-1.
     let latin_1 =
-        Vec::from_iter(r#"{"user":{"custom":{"city":"Zürich"}},"hash":"djb2"}"#.chars().map(|c| c as u8));
-    let encoded = String::from_iter(BASE64_STANDARD.encode(latin_1).chars().rev());
+        r#"{"user":{"custom":{"city":"Zürich"}},"hash":"djb2"}"#.chars().map(|c| c as u8).collect::<Vec<_>>();
+    let encoded = BASE64_STANDARD.encode(latin_1).chars().rev().collect::<String>();
     let length = format!("content-length: {}", encoded.len());
     let sent =
         http_exchange(&address, &format!("POST /v1/initialize?k={key}&se=1"), &[&length], &encoded).unwrap();
@@ -275,7 +275,7 @@ fn agent_evaluates_for_the_public_keys_of_its_targets() {
     let status = |key: &str| post(&agent, key, &[], &json!({})).0;
     until("the agent knows the new key", || status(public) == 200);
     let values = |node| ask(node, public, json!({"userID": "ann"}))["feature_gates"].take();
-    let names = |gates: Value| Vec::from_iter(gates.as_object().unwrap().keys().cloned());
+    let names = |gates: Value| gates.as_object().unwrap().keys().cloned().collect::<Vec<_>>();
     assert_eq!(values(&agent), values(&cluster.nodes[0]));
     assert_eq!(names(values(&agent)), ["checkout", "invoice"]);
     assert!([status(&unbound), status(&other)].iter().all(|status| [401, 403].contains(status)));

@@ -162,7 +162,7 @@ fn alert_names_a_value_or_is_counted_as_refused() {
 #[test]
 fn stop_holds_for_all_of_its_flags_or_is_refused() {
     let names: Vec<_> = (0..1_001).map(|number| format!("f{number}")).collect();
-    let document = json!({"flags": Value::from_iter(names.iter().map(|name| (name, switch())))});
+    let document = json!({"flags": names.iter().map(|name| (name, switch())).collect::<Value>()});
     let at = Fixture::staged("rule-many", "flagd", &document.to_string());
     at.run(&format!("flag stop ENV {}", names.join(" "))).fails(1, &["nothing is stopped"]);
     assert_eq!(head(&at), 1);

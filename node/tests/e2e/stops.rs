@@ -34,7 +34,7 @@ fn unleash(kind: &str) -> Value {
 fn launched(names: &[&str]) -> Value {
     let gate = json!({"type": "feature_gate", "entity": "feature_gate", "salt": "s", "enabled": true, "defaultValue": true,
         "rules": [], "idType": "userID", "targetAppIDs": ["web"]});
-    let gates = Value::from_iter(names.iter().map(|name| (*name, gate.clone())));
+    let gates = names.iter().map(|name| (*name, gate.clone())).collect::<Value>();
     json!({"feature_gates": gates, "dynamic_configs": {}, "layer_configs": {}, "condition_map": {}, "experiment_to_layer": {}})
 }
 
@@ -343,7 +343,7 @@ fn kill_switch_and_safe_value_follow_a_flag_into_another_format() {
 #[tokio::test(flavor = "multi_thread")]
 async fn sdks_of_another_format_lack_the_stop_until_their_format_returns() {
     let cluster = ManualCluster::seeded(1, "{}");
-    let run = |line: &str| cluster.meridian(&Vec::from_iter(line.split(' ')));
+    let run = |line: &str| cluster.meridian(&line.split(' ').collect::<Vec<_>>());
     let publish = |side: &Side| {
         let document = file(side.document.to_string());
         let path = document.path().display();

@@ -6,7 +6,7 @@ use serde_json::{Value, json};
 use super::support::{ManualCluster, SOON, eventually, fetch_from, meridian_with, until};
 
 fn run(cluster: &ManualCluster, line: &str) -> String {
-    cluster.meridian(&Vec::from_iter(line.split(' '))).ok().trim().to_owned()
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok().trim().to_owned()
 }
 
 /// A key of `shop/live` with a quota of one request a second, and its id.

@@ -20,12 +20,12 @@ fn document(names: &[&str]) -> String {
     };
     let staff =
         json!({"id": 1, "constraints": [{"contextName": "userId", "operator": "IN", "values": ["ann"]}]});
-    json!({"version": 2, "features": Vec::from_iter(names.iter().map(feature)), "segments": [staff]})
+    json!({"version": 2, "features": names.iter().map(feature).collect::<Vec<_>>(), "segments": [staff]})
         .to_string()
 }
 
 fn run(cluster: &ManualCluster, line: &str) -> String {
-    cluster.meridian(&Vec::from_iter(line.split(' '))).ok().trim().to_owned()
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok().trim().to_owned()
 }
 
 fn publish(cluster: &ManualCluster, document: &str, options: &str) -> String {
@@ -165,16 +165,19 @@ fn unleash_bound_key_streams_its_project_from_node_and_agent() {
 fn unleash_delta_has_the_changes_if_the_base_is_known() {
     let (cluster, key) = cluster();
     let mut large: Value = serde_json::from_str(&document(&["web", "app"])).unwrap();
-    let noise = String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(9_000));
+    let noise = std::iter::repeat_with(fastrand::alphanumeric).take(9_000).collect::<String>();
     large["features"][1]["description"] = noise.into();
     publish(&cluster, &large.to_string(), "");
     let node = &cluster.nodes[0];
     let delta = |tag: &str| poll_at(node, "/api/client/delta", &key, tag);
     let types = |data: &str| {
         let events = serde_json::from_str::<Value>(data).unwrap()["events"].take();
-        Vec::from_iter(
-            events.as_array().unwrap().iter().map(|event| event["type"].as_str().unwrap().to_owned()),
-        )
+        events
+            .as_array()
+            .unwrap()
+            .iter()
+            .map(|event| event["type"].as_str().unwrap().to_owned())
+            .collect::<Vec<_>>()
     };
     let mut data = stream(node, &key, "").filter_map(|line| Some(types(line.strip_prefix("data: ")?)));
     let first = delta("");

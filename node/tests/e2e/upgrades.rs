@@ -13,7 +13,7 @@ use super::support::{CommandOutput, ManualCluster, file};
 const MAX_STATE_VERSION: &str = "MERIDIAN_MAX_STATE_VERSION";
 
 fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
-    cluster.meridian(&Vec::from_iter(line.split(' ')))
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>())
 }
 
 fn state_version(cluster: &ManualCluster) -> Value {

@@ -22,7 +22,7 @@ fn toggles(cluster: &ManualCluster, key: &str, query: &str) -> String {
     let answer = ask(&cluster.nodes[0], &format!("GET /api/frontend?{query}"), key, "", "");
     assert_eq!(answer.status, 200, "{}", answer.body);
     let toggles = answer.body["toggles"].as_array().unwrap().iter();
-    Vec::from_iter(toggles.map(|toggle| toggle["name"].as_str().unwrap())).join(" ")
+    toggles.map(|toggle| toggle["name"].as_str().unwrap()).collect::<Vec<_>>().join(" ")
 }
 
 fn feature(name: &str, strategies: Value) -> Value {
@@ -59,7 +59,7 @@ fn flagd_rule_that_nests_or_multiplies_fails_alone() {
         let all = ask(&cluster.nodes[0], &format!("POST {FLAGS}"), &key, "", &context).body;
         let outcomes =
             all["flags"].as_array().unwrap().iter().map(|it| it.get("value").unwrap_or(&it["errorCode"]));
-        assert_eq!(Value::from_iter(outcomes.cloned()), json!([true, true, "GENERAL"]));
+        assert_eq!(outcomes.cloned().collect::<Value>(), json!([true, true, "GENERAL"]));
         for (flag, status) in [("loops", 200), ("tenants", 200), ("wraps", 400)] {
             assert_eq!(
                 ask(&cluster.nodes[0], &format!("POST {FLAGS}/{flag}"), &key, "", &context).status,
@@ -94,7 +94,7 @@ fn unleash_features_share_a_costly_segment() {
     let pattern =
         json!({"contextName": "email", "operator": "REGEX", "value": r"^[\w.+-]{1,64}@example\.com$"});
     let features = (0..13).map(|n| feature(&format!("f{n}"), json!([{"name": "default", "segments": [1]}])));
-    let features = Value::from_iter(features.chain([feature("plain", json!([{"name": "default"}]))]));
+    let features = features.chain([feature("plain", json!([{"name": "default"}]))]).collect::<Value>();
     let document =
         json!({"version": 2, "features": features, "segments": [{"id": 1, "constraints": [pattern]}]});
     assert!(!said(try_publish(&cluster, "unleash", &document, &[])).contains("evaluation/fails"));
@@ -118,7 +118,7 @@ fn unleash_feature_that_does_not_compile_is_shown_until_it_is_mended() {
         let segment = file(json!({"segment/1": {"id": 1, "constraints": after(time)}}).to_string());
         said(cluster.meridian(&["flag", "set", "shop/flags", segment.path().to_str().unwrap()]))
     };
-    let command = |line: &str| said(cluster.meridian(&Vec::from_iter(line.split(' '))));
+    let command = |line: &str| said(cluster.meridian(&line.split(' ').collect::<Vec<_>>()));
     let fault = "checkout is off for all users of browsers";
 
     let changed = set_segment("2020-01-01");

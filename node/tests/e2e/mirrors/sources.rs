@@ -41,7 +41,7 @@ fn mirror_asks_for_gzip_and_lets_the_headers_of_a_file_win() {
     it.run("mirror run ENV SOURCE --once --header-file DIR/headers").says(&["version 1"]);
     let head = vendor.requests.lock().unwrap()[0].clone();
     let names = head.lines().filter_map(|line| line.strip_prefix("unleash-appname: "));
-    assert_eq!(Vec::from_iter(names), ["production"]);
+    assert_eq!(names.collect::<Vec<_>>(), ["production"]);
     assert!(head.contains("accept-encoding: gzip"), "{head}");
     vendor.serve_gzip(&" ".repeat(MAX_LARGE_DOCUMENT_BYTES + 1));
     it.is_held(7, "more than any environment takes");
@@ -81,5 +81,5 @@ fn mirror_of_a_file_needs_no_certificates() {
         ("SSL_CERT_DIR", it.directory.path().to_str().unwrap()),
     ];
     let words = it.words("mirror run ENV --from flagd --url DIR/flags.json --once");
-    meridian_with(&variables, &Vec::from_iter(words.iter().map(String::as_str))).says(&["version 1"]);
+    meridian_with(&variables, &words.iter().map(String::as_str).collect::<Vec<_>>()).says(&["version 1"]);
 }

@@ -214,7 +214,7 @@ impl Tokens {
             return vec!["open"; COLUMNS.len()];
         }
         let cell = |tokens: &Vec<(&'static str, String)>| {
-            let passed = Vec::from_iter(tokens.iter().map(|(_, token)| passes(token)));
+            let passed = tokens.iter().map(|(_, token)| passes(token)).collect::<Vec<_>>();
             if passed == [true, true, false, false, true] {
                 return "any project";
             }
@@ -305,7 +305,7 @@ fn add_calls(page: &mut String, cluster: &Cluster, tokens: &Tokens) {
 
 fn add_routes(page: &mut String, cluster: &Cluster, tokens: &Tokens) {
     let mut routes =
-        Vec::from_iter(interface("route ").map(|route| (route, "")).chain(MORE_ROUTES.iter().copied()));
+        interface("route ").map(|route| (route, "")).chain(MORE_ROUTES.iter().copied()).collect::<Vec<_>>();
     // A node without a signing key answers this route before it looks at the token.
     routes.retain(|(route, _)| !route.ends_with("/bundle"));
     routes.sort_unstable();
@@ -345,7 +345,7 @@ fn permissions_page_is_what_a_node_enforces() {
     let cluster = Cluster::start(&["--regions", "solo"]);
     for line in ["project create shop", "project create blog", "env create shop/live", "env create shop/test"]
     {
-        cluster.meridian(&Vec::from_iter(line.split(' '))).ok();
+        cluster.meridian(&line.split(' ').collect::<Vec<_>>()).ok();
     }
     let document = crate::support::file("{}");
     cluster.meridian(&["publish", "shop/live", document.path().to_str().unwrap(), "--format", "json"]).ok();

@@ -198,7 +198,7 @@ impl Interface {
         if code != 0 && ran.stdout.is_empty() {
             return Value::Null;
         }
-        self.command(&Vec::from_iter(line.split(' ')), &ran)
+        self.command(&line.split(' ').collect::<Vec<_>>(), &ran)
     }
 
     fn record_expiry(&mut self, bench: &Workbench) {

@@ -68,7 +68,7 @@ fn write_the_data_of_this_version() {
 
     wait_for_edge(&edge);
     let answers = questions.into_iter().map(|question| Answer::to(question, &bench, &edge));
-    let answers = String::from_iter(answers.map(|answer| serde_json::to_string(&answer).unwrap() + "\n"));
+    let answers = answers.map(|answer| serde_json::to_string(&answer).unwrap() + "\n").collect::<String>();
     bench.write("record/answers.jsonl", answers);
     let listen = bench.node().listen;
     let setup =

@@ -61,7 +61,7 @@ impl Route {
         let body = match self.encoding {
             None => json.into_bytes(),
             Some(Encoding::ReversedBase64) => {
-                let latin_1 = Vec::from_iter(json.chars().map(|it| u8::try_from(it).unwrap()));
+                let latin_1 = json.chars().map(|it| u8::try_from(it).unwrap()).collect::<Vec<_>>();
                 BASE64_STANDARD.encode(latin_1).bytes().rev().collect()
             }
             Some(Encoding::Gzip) => {
@@ -92,7 +92,7 @@ fn read(path: &str) -> String {
 }
 
 fn condition(words: &str) -> Value {
-    let words = Vec::from_iter(words.splitn(4, ' '));
+    let words = words.splitn(4, ' ').collect::<Vec<_>>();
     let target = if words[2].starts_with("version") { json!(words[3]) } else { json!([words[3]]) };
     json!({"type": words[0], "field": words[1], "operator": words[2], "targetValue": target})
 }

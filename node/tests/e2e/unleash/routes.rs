@@ -166,7 +166,7 @@ fn unleash_reports_that_lose_counts_are_counted() {
         ("POST /api/client/metrics", 1, 1 << 20, 2.0),
         ("POST /api/frontend/client/metrics", 1, 64 << 10, 3.0),
     ] {
-        let toggles = Value::from_iter((0..features).map(|n| (format!("f{n}"), json!({"yes": 1}))));
+        let toggles = (0..features).map(|n| (format!("f{n}"), json!({"yes": 1}))).collect::<Value>();
         let report = json!({"bucket": {"toggles": toggles}, "padding": "x".repeat(padding_bytes)});
         assert_eq!(ask(node, route, &key, &report).0, 202);
         until(&format!("{expected} reports are counted"), || oversized() == expected);

@@ -36,7 +36,7 @@ fn slow_sync_of_a_new_log_file_keeps_the_leader() {
         return skip("strace cannot attach");
     };
     let first_terms = terms(nodes);
-    let noise = String::from_iter(std::iter::repeat_with(fastrand::alphanumeric).take(3_000_000));
+    let noise = std::iter::repeat_with(fastrand::alphanumeric).take(3_000_000).collect::<String>();
     let document = file(format!("\"{noise}\""));
     let publish =
         cluster.spawn(&["publish", "shop/live", document.path().to_str().unwrap(), "--format", "json"]);

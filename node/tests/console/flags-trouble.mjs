@@ -16,7 +16,7 @@ export async function testTrouble(tools) {
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
   await put("web/staging", "flagd", JSON.stringify({ flags: { ...flags, refunds }, $evaluators: { staff: STAFF } }));
   const tab = await newTab(await tokenOf("cy", "web"));
-  for (const test of [badInput, copies, colleagues, rollout, stagedStops, resumes, faults, plainJson]) await test({ ...tools, ...tab });
+  for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, plainJson]) await test({ ...tools, ...tab });
   await tab.page.close();
 }
 
@@ -208,7 +208,7 @@ async function rollout({ page, meridian, step, open, control, press, sees, publi
   await inspect("flags-list");
 }
 
-async function stagedStops({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
+async function stopsAndAborts({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
   step("a share before another rule gets a hint");
   await meridian("env", "create", "web/eu");
   await put("web/eu", "flagd", JSON.stringify({ flags: { cart: flag({ defaultVariant: "on" }), gift: flag({ defaultVariant: "on" }), sale: flag() } }));
@@ -232,11 +232,11 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
   await meridian("flag", "stop", "web/eu", "sale", "--now", "--reason", "INC-30");
   await publish(/Version 3 is published.* sale is still stopped by .*: INC-30/);
 
-  step("an abort names the stops that it lifts, and no others, and needs a tick");
+  step("an abort names the flags that it switches back on, leaves a stop, and needs a tick");
   await meridian("rollout", "use", "web/eu", "slow");
-  await meridian("flag", "stop", "web/eu", "cart", "-m", "INC-31 <b>twice</b>");
+  await meridian("flag", "disable", "web/eu", "cart", "-m", "INC-31 <b>twice</b>");
   await meridian("flag", "stop", "web/eu", "gift", "--now", "--reason", "INC-32");
-  const isStopped = async (name) => "targeting" in JSON.parse(await meridian("get", "web/eu")).flags[name];
+  const isOff = async (name) => /meridianStop|DISABLED/.test(JSON.stringify(JSON.parse(await meridian("get", "web/eu")).flags[name]));
   const dialog = page.getByRole("dialog");
   await press("Cluster", "link");
   await sees(/web\/eu, version 4 \(now 6\)/);
@@ -257,13 +257,13 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
   answer();
   await control("checkbox", "Switch it back on").and(page.locator(":focus")).waitFor();
   await page.unroute("**/objects/**");
-  assert.match(await dialog.getByRole("listitem").textContent(), /^cart, stopped by .*: INC-31 <b>twice<\/b>$/);
-  assert(await isStopped("cart"));
+  assert.match(await dialog.getByRole("listitem").textContent(), /^cart, switched off by .*: INC-31 <b>twice<\/b>$/);
+  assert(await isOff("cart"));
   await inspect("rollout-abort");
   await press("Switch it back on", "checkbox", "Space");
   await press("Abort");
-  await sees(/The kill switch ends with its rollout: .* stopped flag\/cart .*INC-31/, page.getByRole("alert"));
-  assert.deepEqual([await isStopped("cart"), await isStopped("gift")], [false, true]);
+  await dialog.waitFor({ state: "hidden" });
+  assert.deepEqual([await isOff("cart"), await isOff("gift")], [false, true]);
   await inspect("rollout-aborted");
 
   step("the dialog of a stop shows no command");
@@ -282,15 +282,11 @@ async function stagedStops({ page, meridian, put, step, open, control, press, se
   await inspect("flags-stop");
   await page.keyboard.press("Escape");
 
-  step("a staged stop says that the flag is still on elsewhere, and can go to all regions");
-  await meridian("flag", "stop", "web/eu", "cart", "-m", "INC-33", "--again");
-  for (const text of ["Partly stopped", "It is still ON in the other regions", "Users in ap-south get now"]) await sees(text);
-  await inspect("flags-staged-stop");
-  await press("Stop in all regions now");
-  await publish("cart is stopped in all regions");
+  step("a stop during a rollout reaches all regions");
+  await meridian("flag", "disable", "web/eu", "cart", "--again");
+  await press("Stop for everybody");
+  await publish("cart is stopped in all regions", "INC-33");
   await sees(/^Stopped$/, page.locator(".title"));
-  // The page reads the rollout after the flag.
-  await page.getByText("other regions").first().waitFor({ state: "detached" });
 }
 
 async function faults({ page, meridian, put, step, open, control, press, sees, inspect }) {

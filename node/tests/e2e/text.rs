@@ -96,7 +96,11 @@ fn stop_holds_beside_a_text_and_again_when_its_flag_returns() {
     let text = ("text", "pay: true\n");
     for (format, on, off) in [
         ("json", PAY, PAY.replace("true", "false")),
-        ("flagd", flagd, flagd.replace("false}", r#"false},"targeting":{"if":[true,"off"]}"#)),
+        (
+            "flagd",
+            flagd,
+            flagd.replace("false}", r#"false},"targeting":{"if":[true,"off"]},"meridianStop":{}"#),
+        ),
     ] {
         for [(from, old), (to, new)] in [[(format, on), text], [text, (format, on)]] {
             let at = Fixture::staged(&format!("{from}-to-{to}"), from, old);

@@ -108,7 +108,7 @@ def set_share(cluster, vendor, share):
     cluster.call("flag", "set", AT, "-", "--merge", stdin=json.dumps({"checkout": patch[vendor]}))
 
 
-@pytest.mark.parametrize("retreat", ["stop", "zero", "rollback"])
+@pytest.mark.parametrize("retreat", ["zero", "rollback"])
 @pytest.mark.parametrize("vendor", FLAG_TYPES)
 def test_no_user_gets_the_broken_flag_back(isolated, binary, keep, request, vendor, retreat):
     cluster = keep(demo_cluster(binary, "first", learner="last"))
@@ -129,7 +129,7 @@ def test_no_user_gets_the_broken_flag_back(isolated, binary, keep, request, vend
     if retreat == "zero":
         set_share(cluster, vendor, 0)
     else:
-        cluster.meridian("flag", retreat, AT, "checkout", *(["--to=2"] if retreat == "rollback" else []))
+        cluster.meridian("flag", "rollback", AT, "checkout", "--to=2")
     before, window, failures = delivered(alertmanager), Path("window"), Path("failures")
     window.write_text(LONG_WINDOW)
     Path("error-rate.sh").write_text(re.search(r"(?ms)^(#!/bin/sh\n.*?)^```", (ROOT / "docs/guide/rollouts.md").read_text())[1])

@@ -6,6 +6,7 @@ so that only their stubs remain.
 
 import copy
 import json
+import shlex
 from dataclasses import replace
 
 from harness import check
@@ -50,6 +51,11 @@ def stop(cluster, environment, project):
         answer = json.loads(cluster.meridian("flag", "stop", environment, *ids, *options, "--output", "json"))
         stated.update({stop["id"]: json.loads(stop["gives"]) for stop in answer["stops"]})
 
+    # A flag whose value is not known gets the first one that the refusal offers.
+    while (tried := cluster.call("flag", "stop", environment, *project.ids, "--dry-run", "--output", "json", code=None)).returncode:
+        [first, *_] = json.loads(tried.stderr)["error"]["findings"]
+        offered = shlex.split(first["message"].split("`")[1])[-1]
+        run([first["path"]], "--value", "{}" if offered == "VALUE" else offered)
     run(project.ids)
     run([name for name in project.ids if stated[name] is False][::4], "--value", "true")
     check(len(stated) == len(project.ids) and True in stated.values(), f"not all flags are stopped: {stated}")
@@ -59,7 +65,7 @@ def stop(cluster, environment, project):
 def stop_all(matrix, project, later, clients):
     environment = matrix.publish(project)
     stated = stop(matrix.node, environment.name, project)
-    matrix.node.publish(environment.name, later, project.format)
+    matrix.node.publish(environment.name, later, project.format, "--accept", "removed,blank")
 
     def compare(client):
         answers = matrix.ask(client, environment.source(client), project)

@@ -368,7 +368,7 @@ pub(crate) fn describe_pin(pin: &Pin) -> String {
 
 /// An id as a word of a command to paste. A shell would split or run some ids, and long ones are cut.
 pub(super) fn as_argument(id: &str) -> &str {
-    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-@".contains(&byte));
+    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-@:".contains(&byte));
     if is_plain && Shown(id).to_string() == id { id } else { "ID" }
 }
 

@@ -15,7 +15,7 @@ use bytes::Bytes;
 use serde::Serialize;
 
 pub use check::{Problem, Refused};
-pub use copy::{Copied, adopt, alike, copy, counterpart, with_booleans_of};
+pub use copy::{Copied, adopt, alike, copy, counterpart, with_booleans_of, with_percentages_of};
 pub(crate) use warnings::warnings;
 
 use meridian_model::Shown;

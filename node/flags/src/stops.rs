@@ -310,13 +310,25 @@ pub(crate) fn stop_or_switch_off(of_type: Type, object: Node<'_>, layout: Layout
     force(of_type, object, declared, layout).unwrap_or_else(|| switch::set(of_type, object, false, layout))
 }
 
-/// The JSON of an object with a stop. An object without a switch stays as it is.
+/// The JSON of a new object that has no effect on users until it is enabled. An object without a switch stays as it is.
 pub fn stopped(id: &str, json: bytes::Bytes) -> bytes::Bytes {
-    let object = Node::checked(&json);
-    match Type::split(id).filter(|(of_type, _)| position(*of_type, object).is_some()) {
-        Some((of_type, _)) => stop_or_switch_off(of_type, object, Layout::default()).into(),
-        None => json,
+    let (object, layout) = (Node::checked(&json), Layout::default());
+    let Some((of_type, _)) = Type::split(id).filter(|(of_type, _)| position(*of_type, object).is_some())
+    else {
+        return json;
+    };
+    let default = stopping(of_type).and_then(|stopping| (stopping.safe_value)(of_type, object));
+    if default.is_some_and(|value| Node::of(&value.json).kind() == Kind::Bool) {
+        return stop_or_switch_off(of_type, object, layout).into();
     }
+    // Any value would be that of the source, so applications keep the defaults in their code.
+    let serves_default_while_off = stopping(of_type).is_some_and(|stopping| stopping.rules_member.is_none());
+    let empty = if serves_default_while_off {
+        force(of_type, object, Some(SafeValue::unnamed("{}")), layout)
+    } else {
+        None
+    };
+    empty.unwrap_or_else(|| switch::set(of_type, object, false, layout)).into()
 }
 
 /// Whether the object stops something by being on, as Unleash's type `kill-switch` does.

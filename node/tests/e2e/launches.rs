@@ -163,8 +163,7 @@ fn ramp_of_a_flag_for_the_staff_names_the_option_and_can_be_repeated() {
     guarded(&at, "50,10 --everyone-else").fails(2, &["and rise"]);
     assert_eq!(at.cluster.version(&at.environment), 2);
 
-    // Without the option, the percentage stays inside the rule.
-    let inside = at.run("flag ramp ENV cart 10");
+    let inside = at.run("flag ramp ENV cart 10 --in-rule");
     assert!(
         inside.stderr.contains("applies only if the user is in segment staff; --everyone-else"),
         "{inside:#?}"
@@ -186,7 +185,6 @@ fn no_advice_after_a_copy_gives_the_flag_to_a_user() {
     staging.run("flag create ENV cart --format flagd --share 100").ok();
     let at = Fixture::empty("launch-copied");
     let copied = at.run(&format!("flag copy {} ENV cart", staging.environment));
-    assert!(copied.stderr.contains("includes its percentage: 100 %"), "{copied:#?}");
     let rehearsed = at.run("flag ramp ENV cart 10 --dry-run");
     let refused = guarded(&at, "1,10").fails(1, &["would jump to 100 %"]);
     for said in [&copied.stderr, &rehearsed.stderr, &refused] {
@@ -226,7 +224,7 @@ fn safe_value_decides_which_value_is_launched() {
     }
     at.run("flag ramp ENV cart 20 --everyone-else").fails(1, &["meridianSafeValue"]);
     guarded(&at, "20").fails(1, &["meridianSafeValue"]);
-    assert!(at.run("flag ramp ENV cart 20").stderr.contains(r#"launches the value "new""#));
+    at.run("flag ramp ENV cart 20").fails(1, &["meridianSafeValue"]);
 }
 
 #[test]

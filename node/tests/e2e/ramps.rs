@@ -53,11 +53,13 @@ fn assert_users_stay(at: &Fixture, flag: &str) {
     let mut had = Vec::new();
     for share in [20, 60, 100] {
         at.run(&format!("flag ramp ENV {flag} {share}")).ok();
-        let have = Vec::from_iter((0..30).filter(|user| {
-            let (_, tried) =
-                post(at, "/evaluate/ENV", &json!({"id": flag, "context": {"id": format!("u{user}")}}));
-            tried["published"]["value"].to_string().contains("true")
-        }));
+        let have = (0..30)
+            .filter(|user| {
+                let (_, tried) =
+                    post(at, "/evaluate/ENV", &json!({"id": flag, "context": {"id": format!("u{user}")}}));
+                tried["published"]["value"].to_string().contains("true")
+            })
+            .collect::<Vec<_>>();
         assert!(
             have.len() > had.len() && had.iter().all(|it| have.contains(it)),
             "{flag}: {had:?}, then {have:?}"
@@ -89,8 +91,9 @@ fn split_by_company_outlasts_a_full_launch() {
         let (_, tried) = post(&at, "/evaluate/ENV", &json!({"id": "cart", "context": context}));
         tried["published"]["value"] == true
     };
-    let companies =
-        || Vec::from_iter((0..30).filter(|it| has_flag(json!({"id": "ann", "company": format!("c{it}")}))));
+    let companies = || {
+        (0..30).filter(|it| has_flag(json!({"id": "ann", "company": format!("c{it}")}))).collect::<Vec<_>>()
+    };
     let half = companies();
     assert!((1..30).contains(&half.len()), "{half:?}");
 
@@ -176,7 +179,7 @@ fn ramp_refuses_what_it_could_not_finish_or_stop() {
         ("cart 10 --run false", 1, "its check failed"),
         ("cart 10 --run DIR/missing", 1, "127"),
         ("inverse 10 --run true", 1, "the value that the ramp launches"),
-        ("theme 10 --run true", 1, "has no safe value"),
+        ("theme 10 --run true", 1, "no meridianSafeValue says"),
         ("several 10 --run true", 1, "several rules"),
         ("launched 10 --run true", 1, "above the last step"),
     ] {

@@ -13,9 +13,9 @@ use crate::formats::{dialect, safe_value};
 use crate::json::text::{Layout, canonical, splice};
 use crate::json::{self, Node};
 use crate::objects::{Id, Index, ObjectValue, SAFE_VALUE, Type, nested, switch};
-use crate::rule_model::grammar::{Grammar, is_numbered, set};
-use crate::rule_model::{Flag, Kind, Rule, Test, ValueType};
-use crate::stops::without_record;
+use crate::rule_model::grammar::{Grammar, Writing, is_numbered, set};
+use crate::rule_model::{Flag, Kind, Rule, State, Test, ValueType};
+use crate::stops::{self, without_record};
 
 /// All ids are those of the destination.
 #[derive(Clone, Debug, Default)]
@@ -140,6 +140,60 @@ pub fn adopt(to: &Index, id: &str, json: &[u8]) -> Result<Bytes, Refused> {
     };
     let text = adopted().unwrap_or_else(|| source.text().to_owned());
     Ok(with_safe_value(Node::of(to.get(id).map_or("null", |object| to.source(object))), text).into())
+}
+
+/// A copied flag with the percentages that it has in `to`, so that a copy launches nothing. If the flag is on there, a rule
+/// that cannot be matched is refused.
+pub fn with_percentages_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, Refused> {
+    let text = Node::checked(&json).text();
+    let (Some(grammar), Some(present), Some(copy)) =
+        (dialect(to.format()).rules, stored(to, id), parse(to, id, text, max_derived_bytes(text.len())))
+    else {
+        return Ok(json);
+    };
+    if present.kind != Kind::Flag {
+        return Ok(json);
+    }
+    let pairs = pair_rules(&copy.rules, &present.rules);
+    let variants = |rule: &Rule| rule.parts().into_iter().map(|part| part.gives).collect::<Vec<_>>();
+    let is_partial = |rule: &Rule| rule.custom.is_none() && rule.share < 100.0;
+    let mut kept = copy.clone();
+    let mut has_unmatched = (0..present.rules.len())
+        .any(|position| is_partial(&present.rules[position]) && !pairs.contains(&Some(position)));
+    for (rule, pair) in kept.rules.iter_mut().zip(pairs) {
+        match pair.map(|position| &present.rules[position]) {
+            Some(paired)
+                if rule.custom.is_none()
+                    && paired.custom.is_none()
+                    && (variants(rule) == variants(paired)
+                        || rule.also.is_empty() && rule.gives == paired.gives) =>
+            {
+                rule.share = paired.share;
+                rule.also.clone_from(&paired.also);
+            }
+            Some(paired) => has_unmatched |= is_partial(paired),
+            None => has_unmatched |= rule.share > 0.0,
+        }
+    }
+    if has_unmatched && present.state == State::Active {
+        let text = format!(
+            "{} is on in the destination, and the rules of the copy do not match its rules, so its percentages cannot be \
+             kept: disable it there first, or copy the percentages too with `meridian flag copy --on`",
+            Shown(id)
+        );
+        return Err(Refused::at("", text));
+    }
+    if kept.is_unchanged(&copy) {
+        return Ok(json);
+    }
+    let own = without_record(id, text);
+    let written = (grammar.write)(&Writing::new(&own, &copy, &kept, id));
+    Ok(match Type::split(id) {
+        Some((of_type, _)) if own != text => {
+            stops::as_in(of_type, Node::of(text), Node::of(&written), Layout::default()).into()
+        }
+        _ => written.into(),
+    })
 }
 
 fn with_safe_value(present: Node<'_>, copy: String) -> String {

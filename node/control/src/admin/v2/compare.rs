@@ -45,8 +45,12 @@ pub(crate) fn compare(
             let is_segment = copied.brought.contains(&id)
                 || rules::brief(from, &id).is_some_and(|it| it.kind == Kind::Segment);
             let stops = !active && !is_segment && published.get(&id).is_none();
-            let text =
-                if active { text } else { rules::with_booleans_of(published, &id, text).map_err(invalid)? };
+            let text = if active {
+                text
+            } else {
+                let text = rules::with_percentages_of(published, &id, text).map_err(invalid)?;
+                rules::with_booleans_of(published, &id, text).map_err(invalid)?
+            };
             let mut copy = Edit::default();
             copy.id = id.to_string();
             copy.content = Some(edit::Content::Text(if stops { stops::stopped(&id, text) } else { text }));

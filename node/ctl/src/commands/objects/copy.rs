@@ -30,7 +30,8 @@ pub struct Copy {
     /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME. Without one, the command only compares
     #[arg(value_name = "ID")]
     ids: Vec<String>,
-    /// Let a flag that is new in the destination arrive switched on, if it is on in the source. In plain JSON, also copy true and false
+    /// Also copy who gets the flag: its percentages, the switch of a flag that is new in the destination, and in plain JSON
+    /// each true and false
     #[arg(long, requires = "ids")]
     on: bool,
     #[command(flatten)]
@@ -58,16 +59,6 @@ pub(super) async fn run(client: &Client, copy: Copy, output: Output) -> Result<(
     }
     objects.format = comparison.format;
     let explained = if output.is_text() { &copy.ids[..copy.ids.len().min(MAX_EXPLAINED)] } else { &[] };
-    for id in explained {
-        if let Ok(source) = Flag::read_newest(client, &copy.from, id, Users::OfRule).await
-            && let Some(percentage) = source.percentage()
-        {
-            output.note(&clean(&format!(
-                "note: the copy of {} includes its percentage: {percentage}",
-                source.name
-            )));
-        }
-    }
     change::send(client, &copy.to, objects, comparison.destination_version, copy.terms, output).await?;
     for id in explained {
         let flag = Flag::read_newest(client, &copy.to, id, Users::OfRule).await;

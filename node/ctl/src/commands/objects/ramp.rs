@@ -38,10 +38,12 @@ pub struct Ramp {
     /// One percentage, or rising ones joined by commas
     #[arg(value_name = "PERCENT", required = true, value_delimiter = ',', value_parser = percent)]
     steps: Vec<f64>,
-    /// Keep the flag's rules, such as one for the staff, and ramp the users that they do not cover. Without it, the percentage
-    /// applies inside the flag's rule
+    /// Keep the flag's rules, such as one for the staff, and ramp the users that they do not cover
     #[arg(long)]
     everyone_else: bool,
+    /// Apply the percentage inside the flag's conditional rule, although that rule is at 100 %
+    #[arg(long, conflicts_with = "everyone_else")]
+    in_rule: bool,
     /// How long all regions serve a step before the check can pass it
     #[arg(long, value_name = "TIME", requires = "run", value_parser = flags::bake_time)]
     bake: Option<Duration>,
@@ -91,14 +93,16 @@ async fn read_flag(client: &Client, ramp: &Ramp, output: Output) -> Result<Flag,
     let share = flag.share(at)?;
     flag.must_be_able_to_grow(client, at, ramp.steps.last().copied().unwrap_or_default()).await?;
     if let Some(condition) = share.condition() {
+        // A ramp that has ended may be repeated, and 0 can only mean the users that have the flag.
+        let takes_users_out = matches!(ramp.steps[..], [.., last] if last > 0.0 && last < 100.0);
+        if share.percent() == 100.0 && takes_users_out && !ramp.in_rule {
+            let message =
+                format!("{} is at 100 % if {condition}, so it is unclear whom this ramp means", flag.id);
+            return Err(CommandError::local(message)
+                .hint("add --everyone-else to keep that rule and ramp all other users, or --in-rule to lower its percentage"));
+        }
         output.note(&clean(&format!(
             "note: the percentage applies only if {condition}; --everyone-else keeps that rule, and ramps all other users"
-        )));
-    }
-    if share.is_guess {
-        output.note(&clean(&format!(
-            "note: the ramp launches the value {}; set the flag's meridianSafeValue to the old value to choose the direction",
-            share.launched
         )));
     }
     Ok(flag)

@@ -108,7 +108,10 @@ fn edit_that_stops_and_copy_of_a_new_flag_give_the_value_of_a_stop() {
             let Ok(Some(stop)) = Stop::new(&old, &flag.id, None) else { continue };
             let json = Bytes::from(old.text(flag));
             let edit = Rewording { content: Content::Text(json.clone()), active: Some(false) };
-            for change in [Change::Reword(edit), Change::Put(stops::stopped(&flag.id, json))] {
+            let copy = ["true", "false"]
+                .contains(&&*stop.value.json)
+                .then(|| Change::Put(stops::stopped(&flag.id, json)));
+            for change in [Change::Reword(edit)].into_iter().chain(copy) {
                 let new = old.edited(edits::edit(&old, &[(flag.id.clone(), change)]).unwrap()).unwrap();
                 assert_eq!(SafeValue::of(&new, &flag.id).as_ref(), Some(&stop.value), "{}", line(&new));
             }

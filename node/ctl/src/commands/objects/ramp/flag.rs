@@ -110,10 +110,6 @@ impl Flag {
         self.rules["summary"].as_str().unwrap_or_default()
     }
 
-    pub(super) fn has_safe_value(&self) -> bool {
-        !self.rules["safe_value"].is_null()
-    }
-
     pub(super) fn share(&self, at: &EnvironmentName) -> Result<Share, CommandError> {
         Share::of(&self.rules, self.users).map_err(|why| {
             let (id, word) = (&self.id, shell_word(&self.id));
@@ -166,13 +162,6 @@ impl Flag {
         );
         Err(CommandError::local(message)
             .hint("add --everyone-else to keep that rule, and to ramp all other users"))
-    }
-
-    /// The percentage that a copy of it brings along, in words. `None` if it has none above 0.
-    pub(in crate::commands::objects) fn percentage(&self) -> Option<String> {
-        let share = Share::of(&self.rules, self.users).ok().filter(|share| share.percent() > 0.0)?;
-        let condition = share.condition().map(|condition| format!(" if {condition}")).unwrap_or_default();
-        Some(format!("{} %{condition}", share.percent()))
     }
 
     /// How to release a flag that is off, and whose percentage would apply all at once. `None` for any other flag.

@@ -34,8 +34,6 @@ pub(super) struct Share {
     is_reversed: bool,
     /// The JSON that users in the share get.
     pub(super) launched: String,
-    /// The flag does not state which of its two values is launched.
-    pub(super) is_guess: bool,
 }
 
 impl Share {
@@ -71,14 +69,12 @@ impl Share {
             return Err("its rule gives what all other users get");
         }
         let unlaunched = unlaunched_variant(&flag).and_then(|variant| variant["value"].as_str());
-        let is_guess = unlaunched != Some(first) && unlaunched != Some(second);
-        if is_guess && users == Users::EveryoneElse {
+        if unlaunched != Some(first) && unlaunched != Some(second) {
             return Err(NO_SAFE_VALUE);
         }
-        let is_reversed =
-            if is_guess { rule["gives"] == flag["otherwise"] } else { unlaunched == Some(first) };
+        let is_reversed = unlaunched == Some(first);
         let launched = if is_reversed { second } else { first }.to_owned();
-        Ok(Self { flag, position, is_reversed, launched, is_guess })
+        Ok(Self { flag, position, is_reversed, launched })
     }
 
     /// The conditions of the rule that has the share, such as `country is DE`. `None` if it has none.

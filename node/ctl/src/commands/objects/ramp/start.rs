@@ -32,12 +32,6 @@ fn steps_left(launch: &OnCluster<'_>, plan: &Plan<'_>) -> Result<Vec<f64>, Comma
         return Err(CommandError::local(format!("{owner} owns the flags of {at}"))
             .hint("raise the percentage at the source, and let an alert stop the flag"));
     }
-    if share.is_guess && !flag.has_safe_value() {
-        return Err(CommandError::local(format!(
-            "{id} has no safe value, so it is unclear which value to launch"
-        ))
-        .hint("set its meridianSafeValue to the old value"));
-    }
     if let Some(why) = flag.why_inactive(at, 0.0) {
         return Err(CommandError::local(why));
     }

@@ -28,8 +28,7 @@ use crate::view::{View, line};
 pub enum PolicyCommand {
     /// Create or change a policy
     ///
-    /// With --stages the command replaces the whole policy. Without, it changes only the given settings of an
-    /// existing one. Running rollouts keep the old policy.
+    /// The command changes only the given settings of an existing policy. Running rollouts keep the old policy.
     #[command(after_help = examples!(
         "meridian rollout policy set default --stages canary,eu-west --bake 10m",
         "meridian rollout policy set default --stages @canary:30m,eu-west --bake 5m --require errors",
@@ -70,9 +69,7 @@ pub(super) async fn run(client: &Client, command: PolicyCommand, output: Output)
         PolicyCommand::Set { name, settings, force, retry } => {
             let usage = |message| CommandError::new(Kind::Usage, message);
             let mut policy = settings.policy(name.as_str()).map_err(usage)?;
-            if settings.stages.is_empty()
-                && let Some(existing) = policies(client, Some(&name)).await?.pop()
-            {
+            if let Some(existing) = policies(client, Some(&name)).await?.pop() {
                 policy = settings.amend(existing.policy).map_err(usage)?;
             }
             let request = SetRolloutPolicyRequest { force, request_id: retry.id(), ..Default::default() };

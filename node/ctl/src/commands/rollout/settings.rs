@@ -57,7 +57,12 @@ pub struct Settings {
     /// Let each stage wait for `rollout advance`
     #[arg(long)]
     pub confirm: bool,
-    /// Let each stage wait until `rollout check` has passed this check after the bake time. Repeat for up to 8
+    /// Let the stages end by themselves again
+    #[arg(long, conflicts_with = "confirm")]
+    #[serde(skip)]
+    pub no_confirm: bool,
+    /// Let each stage wait until `rollout check` has passed this check after the bake time. Repeat for up to 8, or write
+    /// `none`
     #[arg(long, value_name = "NAME", value_delimiter = ',')]
     pub require: Vec<String>,
     /// on, watch (a dry run) or off, for all signals or for one of crash-loop, rejected, missing-name and
@@ -68,7 +73,7 @@ pub struct Settings {
     /// on or off [default: stops]
     #[arg(long, value_name = "HOW")]
     pub switches: Option<String>,
-    /// A limit of the checks at publish, e.g. growth-percent=100. `policy show` lists them
+    /// A limit of the checks at publish, e.g. growth-percent=100 or growth-percent=default. `policy show` lists them
     #[arg(long, value_name = "NAME=N", value_delimiter = ',')]
     pub limit: Vec<String>,
 }
@@ -108,13 +113,15 @@ impl Settings {
         if additions.stage_bake_ms.iter().all(|bake_ms| *bake_ms == 0) {
             additions.stage_bake_ms.clear();
         }
-        if !self.require.is_empty() {
+        if self.require == ["none"] {
+            additions.required_checks.clear();
+        } else if !self.require.is_empty() {
             additions.required_checks.clone_from(&self.require);
         }
         if let Some(bake) = &self.bake {
             policy.bake_ms = millis(flags::bake_time(bake).map_err(|advice| invalid("bake", bake, &advice))?);
         }
-        policy.confirm |= self.confirm;
+        policy.confirm = (policy.confirm || self.confirm) && !self.no_confirm;
         // The mode of a named signal wins, in any order.
         for mode in self.guard.iter().filter(|guard| !guard.contains('=')) {
             policy.guards.extend(SIGNALS.map(|signal| (signal.to_owned(), mode.clone())));
@@ -138,6 +145,10 @@ impl Settings {
             Some(how) => return Err(invalid("switches", how, "write stops or now")),
         }
         for limit in &self.limit {
+            if let Some(name) = limit.strip_suffix("=default") {
+                policy.limits.remove(name);
+                continue;
+            }
             let parsed = limit.split_once('=').and_then(|(name, value)| Some((name, value.parse().ok()?)));
             let (name, value) = parsed
                 .ok_or_else(|| invalid("limit", limit, "write a name and a number: growth-percent=100"))?;

@@ -3,6 +3,7 @@
 //! All findings are warnings here, and the leader decides which of them refuse. Layout and the order of keys
 //! do not count. Each object and condition is compared once, however many rules share it.
 
+mod breakage;
 mod payloads;
 
 use std::borrow::Cow;
@@ -10,6 +11,7 @@ use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
 
+pub use breakage::{missing_lists, new_faults, new_types};
 pub use payloads::payloads;
 
 use meridian_model::rollout::Limits;
@@ -27,6 +29,8 @@ pub struct Comparison {
     pub findings: Vec<Finding>,
     /// The ids of the objects that are gone.
     pub removed: Vec<String>,
+    /// The rules of the findings that concern most objects, as those of a truncated export do.
+    pub of_most: Vec<&'static str>,
 }
 
 pub fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> {
@@ -39,7 +43,10 @@ pub fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> 
 pub fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
     let before = old.objects().iter().filter(|object| is_counted(object));
     let tally = Tally::new(before, |id| new.get(id).is_some(), &edits(old, new));
+    let all = tally.kept + tally.removed.len() as u64;
+    let shares = [(rule::CHANGE_REMOVED, &tally.removed), (rule::CHANGE_BLANK, &tally.blank)];
     Comparison {
+        of_most: shares.iter().filter(|(_, ids)| 2 * ids.len() as u64 > all).map(|(rule, _)| *rule).collect(),
         findings: tally.findings(limits).chain(references(old, new)).collect(),
         removed: tally.removed.into_iter().map(str::to_owned).collect(),
     }

@@ -61,6 +61,7 @@ pub mod rule {
         CHANGE_BLANK = "change/blank";
         CHANGE_CHANGED = "change/changed";
         CHANGE_EMPTIED = "change/emptied";
+        CHANGE_FAULT = "change/fault";
         CHANGE_FORMAT = "change/format";
         CHANGE_IN_USE = "change/in-use";
         CHANGE_NONE = "change/none";

@@ -168,6 +168,8 @@ fn other_format(format: Format, root: Node<'_>) -> Option<Format> {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Report {
     findings: Vec<Finding>,
+    /// Each place at which a warning means that a flag is broken.
+    pub faults: Vec<Finding>,
     /// False only if no flag declares a safe value.
     pub has_safe_values: bool,
     /// How much an accepted document holds.

@@ -10,7 +10,7 @@ use super::support::{
 };
 
 fn run(cluster: &ManualCluster, line: &str) -> CommandOutput {
-    cluster.meridian(&Vec::from_iter(line.split(' ')))
+    cluster.meridian(&line.split(' ').collect::<Vec<_>>())
 }
 
 #[test]
@@ -158,45 +158,44 @@ fn prune_keeps_the_kill_switch_of_a_renamed_file() {
     at.run("flag disable renamed/staging cart --now --reason fire").ok();
     fs::rename(at.path("renamed/staging.json"), at.path("renamed/preprod.json")).unwrap();
     at.says("plan DIR", 2, &["renamed/staging has no file: it has pins"]);
-    at.run("apply DIR --prune").ok();
+    at.run("apply DIR --prune renamed/staging").fails(1, &["it has pins"]);
     at.run("pin list renamed/staging").says(&["fire"]);
     at.run("pin remove renamed/staging --all --reason moved").ok();
-    at.run("apply DIR --prune --accept removed").says(&["deleted renamed/staging"]);
+    at.run("apply DIR --prune renamed/staging").says(&["deleted renamed/staging"]);
 }
 
 #[test]
-fn prune_deletes_what_apply_wrote_and_refuses_a_wrong_directory() {
+fn prune_deletes_only_what_it_names() {
     let at = Fixture::staged("pruned", "json", "1");
     let rename = |from: &str, to: &str| fs::rename(at.path(from), at.path(to)).unwrap();
-    at.run("apply DIR --prune").fails(1, &["holds no configs"]);
+    at.run("apply DIR --prune ENV").fails(1, &["holds no configs"]);
     at.write("pruned/staging.json", "2");
     at.run("apply DIR").ok();
     at.says("plan DIR", 0, &["pruned/live has no file: only `meridian env delete pruned/live`"]);
     at.says("drift DIR", 0, &["pruned/live has no file: only `meridian env delete pruned/live`"]);
 
     rename("pruned/staging.json", "pruned/preprod.json");
-    at.says("plan DIR", 2, &["pruned/staging has no file: `apply --prune` deletes it"]);
-    at.says("drift DIR", 2, &["pruned/staging has no file: `apply --prune` deletes it"]);
+    at.says("plan DIR", 2, &["pruned/staging has no file: `apply --prune pruned/staging` deletes it"]);
+    at.says("drift DIR", 2, &["pruned/staging has no file: `apply --prune pruned/staging` deletes it"]);
     at.write(".plan", at.run("plan DIR --output json").stdout);
     let publisher = at.run("operator create pruner --role publisher --project pruned").ok();
-    at.run(&format!("apply DIR --prune --token {}", publisher.trim()))
+    at.run(&format!("apply DIR --prune pruned/staging --token {}", publisher.trim()))
         .fails(6, &["deleting pruned/staging needs an admin"]);
-    at.run("apply --plan DIR/.plan --prune")
+    at.run("apply --plan DIR/.plan --prune pruned/staging")
         .says(&["published pruned/preprod", "deleted pruned/staging: 1 version"]);
-    at.run("apply --plan DIR/.plan --prune").ok();
+    at.run("apply --plan DIR/.plan --prune pruned/staging").ok();
     at.run("get ENV").ok();
 
     rename("pruned/preprod.json", "pruned/staging.json");
     at.says("plan DIR", 2, &["refused: pruned/staging is deleted"]);
-    at.run("apply DIR --prune --keep-going")
+    at.run("apply DIR --prune pruned/preprod --keep-going")
         .fails(1, &["`meridian env undelete pruned/staging`", "pruned/preprod: delete"]);
 
     fs::remove_file(at.path("pruned/staging.json")).unwrap();
     at.write("pruned/other.json", "3");
-    at.run("apply DIR --prune --keep-going")
-        .fails(5, &["pruned/preprod", "--accept removed", "nothing was changed"]);
+    at.run("apply DIR --prune ENV").fails(1, &["only `meridian env delete", "nothing was changed"]);
     at.run(&format!("get pruned/preprod --token {}", at.cluster.key("pruned/preprod"))).ok();
-    at.run("apply DIR --prune --accept removed").fails(1, &["may be in use", "nothing was changed"]);
+    at.run("apply DIR --prune pruned/preprod").fails(1, &["may be in use", "nothing was changed"]);
     at.run("apply DIR").ok();
     at.says("plan DIR", 0, &["pruned/preprod has no file"]);
 }
@@ -248,6 +247,6 @@ fn deletion_below_state_version_4_is_refused() {
     fs::create_dir(files.path().join("shop")).unwrap();
     fs::write(files.path().join("shop/new.json"), "1").unwrap();
     cluster
-        .meridian(&["apply", files.path().to_str().unwrap(), "--prune"])
+        .meridian(&["apply", files.path().to_str().unwrap(), "--prune", "shop/live"])
         .fails(1, &["`meridian upgrade finish`", "nothing was changed"]);
 }

@@ -78,6 +78,7 @@ mod resumes;
 mod rollout_checks;
 mod rollout_guards;
 mod rollouts;
+mod safe_defaults;
 mod scopes;
 mod scripted_nodes;
 mod secrets;

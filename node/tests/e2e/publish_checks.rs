@@ -41,7 +41,7 @@ fn checks_doubled_document_needs_accept_and_reason() {
 }
 
 #[test]
-fn checks_spare_switches_and_only_warn_without_policy() {
+fn checks_spare_switches_and_allow_more_without_policy() {
     let at = Fixture::staged("spared", "json", &entries(12, &json!({"enabled": true})));
     at.run("flag disable ENV k0 k1 k2 k3 k4 k5 k6 k7 k8 k9 k10 k11 --now --reason INC-1").ok();
     at.run("flag delete ENV k8 k9 k10 k11").fails(5, &["change/removed"]);
@@ -49,7 +49,7 @@ fn checks_spare_switches_and_only_warn_without_policy() {
     at.finish_rollout();
     at.run("rollout use ENV now").ok();
     at.write("ENV.json", entries(4, &json!(null)));
-    at.says(PUBLISH, 0, &["change/removed", "change/blank"]);
+    at.says(PUBLISH, 0, &["published"]);
 }
 
 #[test]

@@ -151,7 +151,7 @@ impl Cluster {
     }
 
     pub(crate) async fn publish(&self, format: Format, document: &str) -> Release {
-        let options = PublishOptions::accepting(&[Accept::Format, Accept::Emptied]);
+        let options = PublishOptions::accepting(&[Accept::Format, Accept::Emptied, Accept::Fault]);
         self.client().publish_with(publish(format, document), options).await.unwrap().release
     }
 

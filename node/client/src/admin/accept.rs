@@ -24,6 +24,8 @@ pub enum Accept {
     Blank,
     /// It leaves a reference to an object that does not exist.
     Reference,
+    /// It breaks a flag, for example with an unknown operator or a value of another type.
+    Fault,
     /// It removes an object that SDKs asked for in the last day.
     InUse,
     /// It removes more than half of an ID list. [`Accept::Removed`] includes this.
@@ -41,6 +43,7 @@ impl Accept {
         Self::Changed,
         Self::Blank,
         Self::Reference,
+        Self::Fault,
         Self::InUse,
         Self::Removal,
     ];
@@ -56,12 +59,18 @@ impl Accept {
             Self::Changed => "changed",
             Self::Blank => "blank",
             Self::Reference => "reference",
+            Self::Fault => "fault",
             Self::InUse => "in-use",
             Self::Removal => "removal",
         }
     }
 
-    /// Whether a document needs this only under a rollout policy. It then needs a reason too.
+    /// Whether only a rollout policy refuses this.
+    pub fn is_ordinary_work(self) -> bool {
+        matches!(self, Self::Size | Self::Changed | Self::InUse)
+    }
+
+    /// Whether this needs a reason under a rollout policy.
     pub fn is_policy_check(self) -> bool {
         !matches!(self, Self::Format | Self::Emptied | Self::UnknownEvaluator | Self::Removal)
     }

@@ -208,7 +208,8 @@ async fn check_draft(
     let mut all = Vec::new();
     for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
         attempt.documents.add_index(&edited.document, edited.new.clone());
-        let mut findings = check_limits(attempt, old, &edited.document, limits).await?;
+        let mut findings =
+            check_limits(attempt, old, &edited.document, limits, !draft.warnings.is_empty()).await?;
         if !edited.new.objects().iter().any(|object| object.of_type.is_evaluated()) {
             findings.extend(emptied(
                 attempt.documents.content(old).await?,

@@ -78,7 +78,8 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     }
 
     // The checks of the policy. The running rollout's document has passed them when that began.
-    let candidate = Candidate::Published { document: &document, content: valid.content };
+    let candidate =
+        Candidate::Published { document: &document, content: valid.content, has_faults: valid.has_faults };
     let served = attempt.served_already(&document);
     let mut warnings = Vec::new();
     if served.is_none() && !is_repeat {

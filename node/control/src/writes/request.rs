@@ -253,6 +253,11 @@ impl Write {
         classify(&self.what, &self.options)
     }
 
+    /// Whether it only restores objects as they were in earlier versions.
+    pub(super) fn only_rolls_back(&self) -> bool {
+        matches!(&self.what, What::Objects { changes, .. } if changes.iter().all(|named| matches!(named.change, ObjectChange::AsInVersion(_))))
+    }
+
     pub(super) fn deletes_objects(&self) -> bool {
         matches!(&self.what, What::Objects { changes, .. } if changes.iter().any(|it| it.change.intent() == Intent::Delete))
     }

@@ -33,6 +33,7 @@ pub(super) struct Valid {
     pub(super) warnings: Vec<Finding>,
     has_safe_values: bool,
     pub(super) has_stop_records: bool,
+    pub(super) has_faults: bool,
 }
 
 /// Some cores, which the projects get in turn.
@@ -121,6 +122,7 @@ fn seal(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, Wr
         warnings,
         has_safe_values: report.has_safe_values,
         has_stop_records,
+        has_faults: !report.faults.is_empty(),
     })
 }
 

@@ -107,7 +107,6 @@ fn invalid_arguments_give_advice() {
     for (line, expected) in [
         ("get shop", "write PROJECT/ENV"),
         ("get shop/live --version 0", "0 is not in 1.."),
-        ("publish shop/live f.json", "--format"),
         ("publish shop/live f.json --format yaml", "[possible values: json, statsig, flagd, unleash, text]"),
         ("publish shop/live f.json --format json --expect-version -1", "unexpected argument"),
         ("publish shop/live f.json --format json --accept all", "[possible values: format, emptied"),

@@ -33,6 +33,7 @@ use meridian_client::Client;
 
 use crate::error::CommandError;
 use crate::format::file_endings;
+use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::{exit, flags, input};
 use apply::{OnRefusal, Run};
@@ -56,6 +57,9 @@ pub struct PlanArgs {
     /// Print long diffs and lists whole. JSON always has them whole
     #[arg(long)]
     pub full: bool,
+    /// Exit with 0 whether or not there are changes, unless `apply --wait` would refuse a file
+    #[arg(long)]
+    pub check: bool,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -71,10 +75,9 @@ pub struct Apply {
     /// A message for the history
     #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
-    /// Also delete the environments that an earlier `apply` has written, and that have no file any more. Only in the
-    /// projects of the directory
-    #[arg(long)]
-    pub prune: bool,
+    /// Also delete these environments, which an earlier `apply` has written, and which have no file any more
+    #[arg(long, value_name = "PROJECT/ENV", value_delimiter = ',')]
+    pub prune: Vec<EnvironmentName>,
     /// Skip an environment that is refused, and apply the others. The exit code is that of the refusal
     #[arg(long)]
     pub keep_going: bool,
@@ -98,6 +101,9 @@ pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Res
     let (plan, invalid) = make_plan(client, &token, directory, args.message, args.overrides.into()).await?;
     invalid.fail_with_each(output)?;
     output.show(&PlanView { plan: &plan, is_full: args.full })?;
+    if args.check {
+        return check::first_refusal(&plan).map_or(Ok(()), |refusal| Err(refusal.into()));
+    }
     if plan.count() == 0 { Ok(()) } else { Err(Exit::Code(exit::DIFFERENT)) }
 }
 
@@ -114,14 +120,12 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
         (Some(file), _) => {
             let mut plan: Plan = input::plan(&file)?;
             let token = Token::of(client, Purpose::Apply).await?;
-            token.keep_policies(&mut plan.rollouts.policies, output)?;
             plan.keep_projects_of(&token)?;
             plan.overrides.add(args.overrides.into());
             (token, plan, Default::default())
         }
         (None, Some(directory)) => {
-            let (token, mut directory) = read(client, &directory, Purpose::Apply).await?;
-            token.keep_policies(&mut directory.policies, output)?;
+            let (token, directory) = read(client, &directory, Purpose::Apply).await?;
             let (plan, invalid) =
                 make_plan(client, &token, directory, args.message, args.overrides.into()).await?;
             (token, plan, invalid)
@@ -137,7 +141,8 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
         let hint = format!("plan and apply without {flag}, or apply with the token of a person");
         return Err(CommandError::new(crate::error::Kind::NotAllowed, message).hint(hint).into());
     }
-    apply::run(Run { client, token, output, on_refusal, is_saved, prunes: args.prune }, plan, invalid).await
+    let prunes = args.prune.iter().map(ToString::to_string).collect();
+    apply::run(Run { client, token, output, on_refusal, is_saved, prunes }, plan, invalid).await
 }
 
 /// Reads only the projects of the token, so that a slip of another team stops nothing.

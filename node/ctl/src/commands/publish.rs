@@ -17,6 +17,7 @@ use super::queue;
 use super::rollout::wait::WaitArgs;
 use super::write::{self, PinArgs};
 use crate::connection::Connection;
+use crate::error::{CommandError, Kind};
 use crate::flags::{self, Retry, or_empty};
 use crate::format::DocumentFormat;
 use crate::names::{EnvironmentName, Name};
@@ -40,9 +41,9 @@ pub struct Publish {
     /// The document, or - for stdin. A flagd flag set may be YAML
     #[arg(value_name = "FILE|-")]
     pub file: String,
-    /// The document's format, which selects its validation rules
+    /// The document's format, which selects its validation rules [default: that of the environment]
     #[arg(long, value_parser = crate::format::parser())]
-    pub format: DocumentFormat,
+    pub format: Option<DocumentFormat>,
     /// Require this to be the newest version; 0 requires an empty environment. Pins up to this version do not block the
     /// publish
     #[arg(long, value_name = "N")]
@@ -86,8 +87,7 @@ pub struct Rollback {
     #[arg(value_name = "PROJECT/ENV")]
     pub environment: EnvironmentName,
     /// The version to restore [default: the newest that differs from the current document and was not rolled back.
-    /// While a flag is stopped, it stays so, and the version that stopped it is skipped. After a resume, the default
-    /// undoes that resume]
+    /// It passes over stops and resumes]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub to: Option<u64>,
     /// Require this to be the newest version. Pins up to this version do not block the rollback
@@ -154,6 +154,17 @@ fn staged_policy(text: &str) -> Result<Name, String> {
     }
 }
 
+async fn format_of(client: &Client, at: &EnvironmentName) -> Result<DocumentFormat, CommandError> {
+    let newest = super::history::releases(client, at, 1)
+        .await
+        .map_err(|error| CommandError::from(error).hint_if_missing(at))?;
+    newest.first().and_then(|release| DocumentFormat::from_proto(release.format)).ok_or_else(|| {
+        let formats = DocumentFormat::KNOWN.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
+        CommandError::new(Kind::Usage, format!("{at} has no version yet, so its format is not known"))
+            .hint(format!("add --format with one of {formats}"))
+    })
+}
+
 pub(crate) async fn publish(
     mut connection: Connection,
     publish: Publish,
@@ -163,7 +174,11 @@ pub(crate) async fn publish(
     connection.options.traceparent = Some(trace.traceparent());
     let client = connection.client()?;
     client.prefer_latest_history().await;
-    let document = write::document(publish.format, input::document(&publish.file, publish.format)?);
+    let format = match publish.format {
+        Some(format) => format,
+        None => format_of(&client, &publish.environment).await?,
+    };
+    let document = write::document(format, input::document(&publish.file, format)?);
     // Printed first, because the trace matters most when the publish fails.
     if publish.show_trace {
         output.note(&format!("trace {}", trace.id()));
@@ -189,7 +204,7 @@ pub(crate) async fn publish(
             shell_word(&at.to_string()),
             shell_word(&publish.file)
         );
-        error.hint_if_missing(at).hint_if_not_json(publish.format, &as_text)
+        error.hint_if_missing(at).hint_if_not_json(format, &as_text)
     })?;
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };

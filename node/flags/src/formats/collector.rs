@@ -17,6 +17,7 @@ pub(super) struct Findings<'a> {
     pub(super) field: &'static str,
     pub(super) has_safe_values: bool,
     concerns: &'a dyn Fn(&Path<'_>) -> bool,
+    faults: Vec<Finding>,
     causes: Vec<Cause>,
     /// Indexes into `causes`.
     by_rule: BTreeMap<(&'static str, Severity), Vec<usize>>,
@@ -36,6 +37,7 @@ impl<'a> Findings<'a> {
             concerns,
             field: "",
             has_safe_values: false,
+            faults: Vec::new(),
             causes: Vec::new(),
             by_rule: BTreeMap::new(),
             left_out: BTreeMap::new(),
@@ -61,6 +63,16 @@ impl<'a> Findings<'a> {
 
     pub(super) fn warning(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
         self.add(Severity::Warning, rule, path, message);
+    }
+
+    /// A warning that users get an error or an unintended value from one flag. A write may not introduce that.
+    pub(super) fn fault(&mut self, rule: &'static str, path: &Path<'_>, message: fmt::Arguments<'_>) {
+        /// Bounds the memory. Any one fault refuses a write, unless the document had it before.
+        const MAX_FAULTS: usize = 10_000;
+        if self.faults.len() < MAX_FAULTS && (self.concerns)(path) {
+            self.faults.push(Finding::warning(rule, message.to_string()).at(path));
+        }
+        self.warning(rule, path, message);
     }
 
     pub(super) fn add(
@@ -97,6 +109,6 @@ impl<'a> Findings<'a> {
         });
         let mut findings: Vec<_> = kept.chain(more).collect();
         findings.sort_by_key(|finding| finding.severity == Severity::Warning);
-        Report { findings, has_safe_values: self.has_safe_values, ..Report::default() }
+        Report { findings, faults: self.faults, has_safe_values: self.has_safe_values, ..Report::default() }
     }
 }

@@ -143,7 +143,7 @@ impl Rules {
                         "{} is unknown, and an SDK that does not know it gives up on every spec that uses it{advice}",
                         Quoted(&text)
                     );
-                    findings.warning(self.unknown_value, path, text);
+                    findings.fault(self.unknown_value, path, text);
                 }
             }
             Shape::List(shape) => {
@@ -239,7 +239,12 @@ impl Rules {
         for (key, _) in findings.until_cancelled(members).filter(|(key, _)| names().all(|name| key != name)) {
             let advice = advice(key, names());
             let text = format_args!("{} is unknown here, so {} ignore it{advice}", Quoted(key), self.readers);
-            findings.warning(self.unknown_key, &path.key(key), text);
+            // Authors add members of their own, which are far from any known name.
+            if advice.is_empty() {
+                findings.warning(self.unknown_key, &path.key(key), text);
+            } else {
+                findings.fault(self.unknown_key, &path.key(key), text);
+            }
         }
     }
 }

@@ -21,6 +21,9 @@ pub(super) static DIALECT: Dialect = Dialect {
 pub(super) fn check(document: &[u8], findings: &mut Findings) {
     if let Err(cause) = not_json::text(document) {
         findings.error(rule::TEXT_NOT_UTF8, &Path::Root, format_args!("{cause}"));
+    } else if document.starts_with(b"version https://git-lfs.github.com/spec/") {
+        let text = format_args!("this is a pointer of Git LFS: run `git lfs pull`");
+        findings.error(rule::DOCUMENT_OTHER_FORMAT, &Path::Root, text);
     }
 }
 

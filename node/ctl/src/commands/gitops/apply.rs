@@ -13,12 +13,14 @@ use serde_json::json;
 
 use super::agreement::Subject;
 use super::cluster::ClusterState;
+use super::directory::POLICY_FILE;
 use super::matched::Part;
 use super::overrides::Overrides;
 use super::plan::{ChangedQuota, Plan};
 use super::policies::ChangedPolicy;
 use super::prune::{self, WithoutFile};
 use super::release::{PlannedAbort, PlannedRelease};
+use super::token::Right;
 use super::token::Token;
 use super::undone::{Cause, Item, Ledger, is_about_one_write};
 use super::wait::Awaited;
@@ -48,7 +50,8 @@ pub(super) struct Run<'a> {
     pub(super) on_refusal: OnRefusal,
     /// The plan was approved as it is, so no part of it is planned again.
     pub(super) is_saved: bool,
-    pub(super) prunes: bool,
+    /// The environments to delete.
+    pub(super) prunes: Vec<String>,
 }
 
 pub(super) struct Applier<'a> {
@@ -61,6 +64,8 @@ pub(super) struct Applier<'a> {
     pub(super) awaited: Vec<Awaited>,
     /// See [`Plan::reserved`].
     pub(super) reserved: BTreeMap<String, String>,
+    /// The policies that differ from their file, and that the token may not set.
+    pub(super) skipped_policies: Vec<String>,
     /// Set if stdout failed. That does not stop the changes.
     unwritten: Option<CommandError>,
 }
@@ -96,6 +101,7 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
         ledger: invalid,
         awaited: Vec::new(),
         reserved: BTreeMap::new(),
+        skipped_policies: Vec::new(),
         unwritten: None,
     };
     if !output.is_text() && !plan.left_out.skipped_projects.is_empty() {
@@ -108,8 +114,10 @@ pub(super) async fn run(run: Run<'_>, mut plan: Plan, invalid: Ledger) -> Result
         applier.ledger.fail(Item::default(), error);
     }
     plan.without_file.retain(WithoutFile::is_pruned);
-    if !applier.run.prunes {
-        plan.without_file.drain(..).for_each(|it| output.note(&it.text()));
+    for unnamed in
+        plan.without_file.extract_if(.., |environment| !applier.run.prunes.contains(&environment.name()))
+    {
+        output.note(&unnamed.text());
     }
     let mut rest = Rest {
         free: Work::take_all(&mut plan)?.into(),
@@ -248,16 +256,20 @@ impl Applier<'_> {
         plan.limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));
         plan.rollouts.retain_pending(state);
         plan.rollouts.must_know_choices(state)?;
+        if !plan.rollouts.policies.is_empty() && !self.run.token.has(Right::ClusterAdmin) {
+            self.skipped_policies = plan.rollouts.policies.drain(..).map(|policy| policy.name).collect();
+            self.show(&line(json!({ "skipped": POLICY_FILE }), |_, _| {
+                format!("skipped {POLICY_FILE}, because only a cluster admin sets policies")
+            }));
+        }
+        let state = &self.state;
         if self.run.is_saved {
             plan.check_bounds(self.run.client, state).await?;
             plan.reserved = prune::reserved(self.run.client, state, plan).await?;
             matched::check(self, plan).await?;
         }
         self.reserved = mem::take(&mut plan.reserved);
-        if self.run.prunes {
-            prune::check(self, &plan.without_file)?;
-        }
-        Ok(())
+        prune::check(self, &plan.without_file)
     }
 
     async fn apply(&mut self, rest: &mut Rest) -> Result<(), Stopped> {

@@ -7,9 +7,11 @@ use meridian_client::Accept;
 use meridian_client::proto::reason;
 
 use super::apply::Applier;
+use super::directory::POLICY_FILE;
 use super::id_lists::{self, PlannedList};
 use super::overrides::Overrides;
 use super::pins::Stop;
+use super::plan::Plan;
 use super::release::{self, PlannedRelease};
 use super::token::Right;
 use super::undone::{Cause, Problem};
@@ -32,7 +34,19 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
         problems.push(outdated(format!("{name} has chosen another policy")));
     }
     if let Some(release) = &mut work.release {
-        problems.extend(of_release(applier, &work.at, release).await?);
+        problems.extend(
+            of_release(applier, &work.at, release, work.lists.iter().map(PlannedList::id).collect()).await?,
+        );
+    }
+    let policy = work.choice.as_ref().map_or(state.choice(&name), |choice| &choice.directory);
+    if (work.release.is_some() || work.choice.is_some())
+        && applier.skipped_policies.iter().any(|skipped| skipped == policy)
+    {
+        let message = format!(
+            "{name} follows the policy {policy}, which {POLICY_FILE} changes, and only a cluster admin sets policies"
+        );
+        let hint = "let a cluster admin run `meridian apply` on this directory first";
+        problems.push(problem(Cause::NotAllowed, Kind::NotAllowed, "", message, hint));
     }
     let mut place = 0;
     while let Some(list) = work.lists.get_mut(place) {
@@ -94,6 +108,7 @@ async fn of_release(
     Applier { run, state, overrides, .. }: &Applier<'_>,
     at: &EnvironmentName,
     release: &mut PlannedRelease,
+    lists: Vec<String>,
 ) -> Result<Vec<Problem>, CommandError> {
     let name = at.to_string();
     let mut problems = Vec::new();
@@ -126,7 +141,8 @@ async fn of_release(
     let is_idle = state.running(&name).is_none();
     let has_waited = is_idle && release.waits_for.is_some();
     if run.is_saved && is_as_planned && (state.has_pins(&name) || has_waited) {
-        let dry_run = release::dry_run(run.client, state, &release.candidate(at), None, overrides).await;
+        let dry_run =
+            release::dry_run(run.client, state, &release.candidate(at, lists), None, overrides).await;
         let dry_run = dry_run.map_err(|error| writes::failed(error).about(&name))?;
         if has_waited {
             release.needs = dry_run.needs(release.stages.is_some());
@@ -141,15 +157,35 @@ async fn of_release(
     if run.is_saved && !is_as_planned && release.undoes.reverted.is_none() {
         release.undoes.reverted = state.reverted(&name, &release.digest, &[]);
     }
-    problems.extend(taken_back(&name, release, overrides));
-    let unpinned = release.undoes.unpinned().filter(|object| !overrides.is_over(&object.id));
-    let unpinned = unpinned.map(|object| Undoing { id: &object.id, text: object.to_string() });
-    let pins = release.undoes.pins.iter().filter(|pin| !pin.taken_back);
-    problems.extend(pinned(&name, unlifted(pins, overrides).chain(unpinned).collect()));
+    problems.extend(undone(release, overrides));
     if is_idle {
         problems.extend(unaccepted(&name, release, overrides));
     }
     Ok(problems)
+}
+
+/// The first reason for which `apply --wait` would refuse a file, whatever its token.
+pub(super) fn first_refusal(plan: &Plan) -> Option<CommandError> {
+    let of_releases = plan.changes.iter().flat_map(|release| {
+        undone(release, &plan.overrides).into_iter().chain(unaccepted(
+            &release.name(),
+            release,
+            &plan.overrides,
+        ))
+    });
+    let of_lists = plan.lists.iter().flat_map(|list| of_list(list, &plan.overrides));
+    let reserved =
+        plan.reserved.values().map(|text| CommandError::local(text.clone()).reason(reason::NAME_RESERVED));
+    of_releases.chain(of_lists).map(|problem| problem.error).chain(reserved).next()
+}
+
+fn undone(release: &PlannedRelease, overrides: &Overrides) -> Vec<Problem> {
+    let name = release.name();
+    let unpinned = release.undoes.unpinned().filter(|object| !overrides.is_over(&object.id));
+    let unpinned = unpinned.map(|object| Undoing { id: &object.id, text: object.to_string() });
+    let pins = release.undoes.pins.iter().filter(|pin| !pin.taken_back);
+    let pinned = pinned(&name, unlifted(pins, overrides).chain(unpinned).collect());
+    taken_back(&name, release, overrides).into_iter().chain(pinned).collect()
 }
 
 fn of_list(list: &PlannedList, overrides: &Overrides) -> Vec<Problem> {
@@ -211,7 +247,7 @@ fn texts(undone: &[Undoing<'_>]) -> String {
 }
 
 fn unaccepted(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Option<Problem> {
-    let message = format!("{name} needs `{}`", overrides.missing(&release.needs)?);
+    let message = format!("{name} needs `{}`", overrides.missing(release)?);
     if release.format_now.is_some() && !overrides.has(Accept::Format) {
         let hint = "the ending of a file is its format, as in production.statsig.json";
         return Some(problem(Cause::Format, Kind::Failed, reason::FORMAT_CHANGE, message, hint));

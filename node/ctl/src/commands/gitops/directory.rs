@@ -105,6 +105,10 @@ impl TopLevel {
                 top_level.policies = policies(&entry.path())?;
             } else if entry.path().is_dir() {
                 top_level.projects.push(entry);
+            } else if !entry.path().exists() {
+                return Err(
+                    invalid(&entry.path(), "is a broken symbolic link").hint("repair it, or remove it")
+                );
             } else if resembles_policies(&entry) {
                 let hint = format!("name it {POLICY_FILE}, or let its name begin with a dot");
                 return Err(

@@ -47,9 +47,7 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
     }
     let environments = directory.environments();
     let chosen = directory.choices.iter().map(|(environment, _)| environment.to_string()).collect();
-    let unpublished =
-        drift.environments.iter().filter_map(|it| Some((&it.project, it.first_digest.as_ref()?)));
-    drift.without_file = WithoutFile::all(&state, &directory.projects, unpublished, &environments, &chosen);
+    drift.without_file = WithoutFile::all(&state, &directory.projects, &environments, &chosen);
     drift.other_pins = state.other_pins(client, &environments, &stopping).await?;
     drift.unchanged += directory.configs.len() + directory.lists.len() + directory.limits.len();
     drift.limits = ChangedQuota::between(&state.limits, directory.limits);
@@ -82,9 +80,6 @@ struct Drifted {
     environment: String,
     #[serde(rename = "directory_version")]
     published: Published,
-    /// The digest of the file, if the environment has no version yet.
-    #[serde(skip)]
-    first_digest: Option<String>,
     /// The later releases, newest first.
     since: Vec<Release>,
     #[serde(flatten)]
@@ -133,8 +128,13 @@ impl Drifted {
     ) -> Result<Option<Self>, CommandError> {
         let ConfigFile { environment: at, format, path } = file;
         let path = path.to_string_lossy();
-        let candidate =
-            Candidate { at, format: *format, document: input::document(&path, *format)?, path: &path };
+        let candidate = Candidate {
+            at,
+            format: *format,
+            document: input::document(&path, *format)?,
+            path: &path,
+            lists: Vec::new(),
+        };
         let name = at.to_string();
         let digest = digest(&candidate.document);
         let head = state.head(&name);
@@ -179,10 +179,9 @@ impl Drifted {
         let place =
             history.iter().position(|release| release.digest == digest && release.format == format.number());
         let published = place.map_or(Published::Never, |place| Published::AsVersion(history[place].version));
-        let first_digest = history.is_empty().then(|| digest.to_owned());
         let since = history.into_iter().take(place.unwrap_or(0)).map(Release::from).collect();
         let (project, environment) = named.parts();
-        Self { project, environment, published, first_digest, since, undoes: Undoes::default() }
+        Self { project, environment, published, since, undoes: Undoes::default() }
     }
 }
 

@@ -60,6 +60,10 @@ pub(super) async fn compare(
 }
 
 impl PlannedList {
+    pub(super) fn id(&self) -> String {
+        pin_id(&self.name().name)
+    }
+
     pub(super) fn summary(&self) -> &Summary {
         &self.difference.summary
     }

@@ -96,7 +96,7 @@ async fn has_document(
         if state.rolling_out(&at.to_string(), &release::digest(&document)).is_some() {
             return Ok(true);
         }
-        let candidate = Candidate { at, format, document, path: "the file" };
+        let candidate = Candidate { at, format, document, path: "the file", lists: Vec::new() };
         let dry_run = release::dry_run(run.client, state, &candidate, None, overrides).await?;
         Ok(dry_run.changes_nothing() && !dry_run.reverts_rollout())
     };

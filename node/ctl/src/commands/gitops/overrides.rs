@@ -6,6 +6,7 @@ use meridian_client::proto::admin_v2::Options;
 use serde::{Deserialize, Serialize};
 
 use super::pins::Stop;
+use super::release::PlannedRelease;
 use super::writes;
 use crate::commands::publish;
 
@@ -82,9 +83,11 @@ impl Overrides {
         names.filter(is_unused).map(str::to_owned).collect()
     }
 
-    /// The flags that accept all of `needs`, unless they are given.
-    pub(super) fn missing(&self, needs: &[String]) -> Option<String> {
-        let needs_reason = needs.iter().filter_map(|name| Accept::of_rule(name)).any(Accept::is_policy_check);
+    /// The flags that accept all that a release needs, unless they are given.
+    pub(super) fn missing(&self, release: &PlannedRelease) -> Option<String> {
+        let needs = &release.needs;
+        let needs_reason = release.stages.is_some()
+            && needs.iter().filter_map(|name| Accept::of_rule(name)).any(Accept::is_policy_check);
         let reason = if needs_reason && self.reason.is_none() { " --reason TEXT" } else { "" };
         let is_given = reason.is_empty() && needs.iter().all(|name| self.accepted.contains(name));
         (!is_given).then(|| format!("--accept {}{reason}", needs.join(",")))

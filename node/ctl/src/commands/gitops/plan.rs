@@ -150,9 +150,7 @@ pub(super) async fn make_plan(
     }
     plan.left_out = left_out;
     plan.projects = projects;
-    let unpublished =
-        plan.changes.iter().filter(|it| it.expect_version == 0).map(|it| (&it.project, &it.digest));
-    plan.without_file = WithoutFile::all(&state, &plan.projects, unpublished, &environments, &chosen);
+    plan.without_file = WithoutFile::all(&state, &plan.projects, &environments, &chosen);
     plan.reserved = prune::reserved(client, &state, &plan).await?;
     let new_names = plan.new_projects(&state).into_iter().chain(plan.new_environments(&state));
     plan.creates = new_names.filter(|name| !plan.reserved.contains_key(name)).collect();
@@ -291,6 +289,12 @@ impl Plan {
                 format: file.format,
                 document: document.clone(),
                 path: &path,
+                lists: self
+                    .lists
+                    .iter()
+                    .filter(|list| list.environment() == name)
+                    .map(PlannedList::id)
+                    .collect(),
             };
             let policy = self.rollouts.policy_of(state, &name);
             match release::plan(client, state, candidate, policy, &self.overrides).await {

@@ -44,7 +44,7 @@ pub(super) struct ChangedChoice {
     pub(super) project: String,
     pub(super) environment: String,
     now: String,
-    directory: String,
+    pub(super) directory: String,
 }
 
 /// A policy with all defaults filled in.

@@ -9,14 +9,11 @@ use serde::{Deserialize, Serialize};
 use super::apply::Applier;
 use super::cluster::ClusterState;
 use super::plan::Plan;
-use super::token::Right;
+use super::token::{Right, project_of};
 use super::undone::Item;
 use crate::commands::deletions::{Owner, send_delete};
-use crate::error::{CommandError, Kind};
+use crate::error::CommandError;
 use crate::view::View;
-
-/// For one error.
-const MAX_NAMED: usize = 20;
 
 /// An environment of one of the directory's projects that has neither a document nor a list there.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -32,9 +29,8 @@ pub(super) struct WithoutFile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Prune {
+    #[serde(alias = "needs-accept")]
     Deletes,
-    /// More than half of the project's applied environments would go, as they would with a wrong directory.
-    NeedsAccept,
     /// Its source is not `apply`.
     KeepsUnapplied,
     /// `project.toml` chooses its policy, so each later `apply` would be refused.
@@ -44,64 +40,32 @@ enum Prune {
 }
 
 impl WithoutFile {
-    /// `with_file` and `chosen` have names such as `shop/live`. `unpublished` has the project and the digest of
-    /// each file whose environment has no version yet.
-    pub(super) fn all<'a>(
-        state: &'a ClusterState,
-        projects: &'a BTreeSet<String>,
-        unpublished: impl Iterator<Item = (&'a String, &'a String)>,
+    /// `with_file` and `chosen` have names such as `shop/live`.
+    pub(super) fn all(
+        state: &ClusterState,
+        projects: &BTreeSet<String>,
         with_file: &BTreeSet<String>,
         chosen: &BTreeSet<String>,
     ) -> Vec<Self> {
-        let mut new_documents = BTreeMap::<_, usize>::new();
-        for document in unpublished {
-            *new_documents.entry(document).or_default() += 1;
-        }
-        let mut all = Vec::new();
-        for project in projects {
-            let prefix = format!("{project}/");
-            let first = all.len();
-            let mut applied = 0;
-            let mut removed = 0;
-            let from_there = state.environments.range(prefix.clone()..);
-            for (name, head) in from_there.take_while(|(name, _)| name.starts_with(&prefix)) {
-                applied += usize::from(state.has_source(name) || with_file.contains(name));
-                if with_file.contains(name) {
-                    continue;
-                }
-                let prune = if !state.has_source(name) {
-                    Prune::KeepsUnapplied
-                } else if chosen.contains(name) {
-                    Prune::KeepsChosen
-                } else if state.has_pins(name) {
-                    Prune::KeepsPinned
-                } else {
-                    Prune::Deletes
-                };
-                if prune == Prune::Deletes {
-                    match new_documents.get_mut(&(project, &head.digest)).filter(|count| **count > 0) {
-                        // The file was renamed, so this is the right directory.
-                        Some(count) => *count -= 1,
-                        None => removed += 1,
-                    }
-                }
-                all.push(Self {
-                    project: project.clone(),
-                    environment: head.name.clone(),
-                    version: head.version,
-                    prune,
-                });
-            }
-            if removed > applied / 2 {
-                let deleted = all[first..].iter_mut().filter(|it| it.prune == Prune::Deletes);
-                deleted.for_each(|it| it.prune = Prune::NeedsAccept);
-            }
-        }
-        all
+        let without_file = state.environments.iter().filter(|(name, _)| !with_file.contains(*name));
+        let own = without_file.filter_map(|(name, head)| {
+            let prune = if !state.has_source(name) {
+                Prune::KeepsUnapplied
+            } else if chosen.contains(name) {
+                Prune::KeepsChosen
+            } else if state.has_pins(name) {
+                Prune::KeepsPinned
+            } else {
+                Prune::Deletes
+            };
+            let project = projects.get(project_of(name))?.clone();
+            Some(Self { project, environment: head.name.clone(), version: head.version, prune })
+        });
+        own.collect()
     }
 
     pub(super) fn is_pruned(&self) -> bool {
-        matches!(self.prune, Prune::Deletes | Prune::NeedsAccept)
+        self.prune == Prune::Deletes
     }
 
     pub(super) fn name(&self) -> String {
@@ -114,8 +78,7 @@ impl WithoutFile {
 
     pub(super) fn text(&self) -> String {
         let advice = match self.prune {
-            Prune::Deletes => "`apply --prune` deletes it".to_owned(),
-            Prune::NeedsAccept => "`apply --prune --accept removed` deletes it".to_owned(),
+            Prune::Deletes => format!("`apply --prune {}` deletes it", self.name()),
             Prune::KeepsUnapplied => format!("only `{}` deletes it", self.owner().command("delete")),
             Prune::KeepsChosen => {
                 "`apply --prune` deletes it once project.toml no longer names it".to_owned()
@@ -156,24 +119,24 @@ impl WithoutFile {
     }
 }
 
-/// Refuses a `--prune` that cannot work, or that looks like one on a wrong directory.
+/// Refuses a `--prune` that cannot work. An earlier run may have deleted an environment.
 pub(super) fn check(applier: &Applier<'_>, without_file: &[WithoutFile]) -> Result<(), CommandError> {
-    if !applier.state.keeps_pins && !without_file.is_empty() {
+    if !applier.state.keeps_pins && !applier.run.prunes.is_empty() {
         let message = "`--prune` needs state version 4, because the cluster does not know yet which environments come from files";
         let hint = "upgrade all nodes, run `meridian upgrade finish`, and delete those that have no file by then with `meridian env delete`";
         return Err(CommandError::local(message).reason(reason::UPGRADE_NEEDED).hint(hint));
     }
-    let doubtful = without_file.iter().filter(|it| it.prune == Prune::NeedsAccept);
-    let names: Vec<_> = doubtful.map(WithoutFile::name).collect();
-    if names.is_empty() || applier.overrides.accepts_removal() {
-        return Ok(());
+    for name in applier.run.prunes.iter().filter(|name| applier.state.environments.contains_key(*name)) {
+        match without_file.iter().find(|environment| environment.name() == *name) {
+            Some(environment) if environment.is_pruned() => {}
+            Some(kept) => return Err(CommandError::local(kept.text())),
+            None => {
+                return Err(CommandError::local(format!("{name} still has a file"))
+                    .hint("remove the file, or leave it out of --prune"));
+            }
+        }
     }
-    let more = if names.len() > MAX_NAMED { ", and more" } else { "" };
-    let named = names[..names.len().min(MAX_NAMED)].join(", ");
-    let message =
-        format!("`--prune` would delete more than half of a project's applied environments: {named}{more}");
-    let hint = "check that this is the right directory; if it is, add `--accept removed`";
-    Err(CommandError::new(Kind::DocumentRefused, message).reason(reason::MASS_REMOVAL).hint(hint))
+    Ok(())
 }
 
 /// The deleted projects and environments that the plan would have to create, each with a sentence that says so.

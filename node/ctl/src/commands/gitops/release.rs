@@ -96,6 +96,8 @@ pub(super) struct Candidate<'a> {
     pub(super) format: DocumentFormat,
     pub(super) document: Bytes,
     pub(super) path: &'a str,
+    /// The ids of the lists that `apply` writes before it.
+    pub(super) lists: Vec<String>,
 }
 
 pub(super) enum Planned {
@@ -122,8 +124,8 @@ impl PlannedRelease {
         format!("{}/{}", self.project, self.environment)
     }
 
-    pub(super) fn candidate<'a>(&self, at: &'a EnvironmentName) -> Candidate<'a> {
-        Candidate { at, format: self.format, document: self.document.clone().into(), path: "the file" }
+    pub(super) fn candidate<'a>(&self, at: &'a EnvironmentName, lists: Vec<String>) -> Candidate<'a> {
+        Candidate { at, format: self.format, document: self.document.clone().into(), path: "the file", lists }
     }
 }
 
@@ -145,7 +147,7 @@ impl DryRun {
     /// The values of `--accept` that the write needs.
     pub(super) fn needs(&self, has_policy: bool) -> Vec<String> {
         let needs = self.response.warnings.iter().filter_map(|finding| Accept::of_rule(&finding.rule));
-        let needs = needs.filter(|accept| has_policy || !accept.is_policy_check());
+        let needs = needs.filter(|accept| has_policy || !accept.is_ordinary_work());
         needs.map(Accept::as_str).collect::<BTreeSet<_>>().into_iter().map(str::to_owned).collect()
     }
 }
@@ -300,12 +302,16 @@ pub(super) async fn dry_run(
     options.expect_version = Some(state.head(&name).version);
     options.reason = "plan".to_owned();
     options.allow_new_environment = !state.environments.contains_key(&name);
-    let accepted = Accept::ALL.iter().filter(|it| **it != Accept::UnknownEvaluator || overrides.has(**it));
+    let accepted = Accept::ALL.iter().filter(|accept| {
+        // A leader of 0.6.0 refuses the name `fault`.
+        **accept != Accept::Fault && (**accept != Accept::UnknownEvaluator || overrides.has(**accept))
+    });
+    let fault = Accept::Fault.as_str().to_owned();
     options.accept = accepted.map(|accept| accept.as_str().to_owned()).collect();
     let known = policy.filter(|policy| state.policies.contains_key(&policy.base.name));
     options.pace = known.map(|policy| Pace::Policy(policy.base.name.clone()));
     // Each option is added only after its refusal, because it hides what the plan has to report.
-    let response = loop {
+    let mut response = loop {
         let what = write::document(candidate.format, candidate.document.clone());
         match client.write(write::request_to(&project, &environment, what, options.clone())).await {
             Ok(response) => break response,
@@ -318,9 +324,16 @@ pub(super) async fn dry_run(
             {
                 options.set_when_busy(WhenBusy::Replace);
             }
+            Err(error)
+                if writes::is_refused_as(&error, &[reason::UNACCEPTED_CHANGE])
+                    && !options.accept.contains(&fault) =>
+            {
+                options.accept.push(fault.clone());
+            }
             Err(error) => return Err(error),
         }
     };
+    response.warnings.retain(|finding| !candidate.lists.contains(&finding.path));
     let mut stops = Stop::all_of(&response);
     if options.again {
         let undone = response.pins.iter().filter(|met| met.effect() == PinEffect::Undone);

@@ -114,7 +114,7 @@ impl PlanView<'_> {
             .map(|object| format!("{object}, and the file undoes that\n{}", over(&object.id, overrides)));
         self.remarks(pinned.chain(unpinned).collect(), to)?;
         self.remarks(change.warnings.clone(), to)?;
-        match overrides.missing(&change.needs) {
+        match overrides.missing(change) {
             Some(flags) => writeln!(to, "needs {flags}"),
             None if change.needs.is_empty() => Ok(()),
             None => writeln!(to, "has --accept {}", change.needs.join(",")),

@@ -5,10 +5,7 @@ use std::collections::BTreeSet;
 use meridian_client::Client;
 use meridian_client::proto::admin::{Operator, Role};
 
-use super::directory::POLICY_FILE;
 use crate::error::{CommandError, Kind};
-use crate::output::{Exit, Output};
-use crate::view::line;
 
 pub(super) struct Token {
     operator: Operator,
@@ -97,17 +94,6 @@ impl Token {
 
     fn is_within(&self, project: &str) -> bool {
         self.is_for_project(project) || self.scopes.iter().any(|scope| project_of(scope) == project)
-    }
-
-    /// Drops the policies unless the token may set them, so that the pipeline of a publisher goes on.
-    pub(super) fn keep_policies<T>(&self, policies: &mut Vec<T>, output: Output) -> Result<(), Exit> {
-        if policies.is_empty() || self.has(Right::ClusterAdmin) {
-            return Ok(());
-        }
-        policies.clear();
-        output.show(&line(serde_json::json!({ "skipped": POLICY_FILE }), |_, _| {
-            format!("skipped {POLICY_FILE}, because only a cluster admin sets policies")
-        }))
     }
 }
 

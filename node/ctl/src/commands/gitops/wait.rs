@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep};
 
 use super::apply::{Applier, OnRefusal, Stopped};
 use super::cluster::{ClusterState, position};
+use super::id_lists::PlannedList;
 use super::policies::PolicyChanges;
 use super::undone::{Cause, Item, Problem};
 use super::work::Work;
@@ -205,8 +206,14 @@ async fn resume(
         let choices =
             PolicyChanges { policy_choices: work.choice.iter().cloned().collect(), policies: Vec::new() };
         let policy = choices.policy_of(&applier.state, &name);
-        match release::plan(client, &applier.state, planned.candidate(&work.at), policy, &applier.overrides)
-            .await
+        match release::plan(
+            client,
+            &applier.state,
+            planned.candidate(&work.at, work.lists.iter().map(PlannedList::id).collect()),
+            policy,
+            &applier.overrides,
+        )
+        .await
         {
             // A queued change has begun in this moment.
             Err(error) if error.code == Kind::VersionConflict => return Ok(Outcome::Waits),

@@ -47,7 +47,7 @@ fn check_operators(expression: &Expression<'_>, path: &Path<'_>, findings: &mut 
                     check_operation(key, value, path, findings);
                 } else if arity(key).is_some() {
                     let text = format_args!("an operator must be the only field of its object");
-                    findings.warning(rule::FLAGD_WRONG_ARGUMENT, path, text);
+                    findings.fault(rule::FLAGD_WRONG_ARGUMENT, path, text);
                 }
                 check_operators(value, path, findings);
             }
@@ -103,7 +103,7 @@ pub(super) fn check_results(
         Object(members) if members.len() > 1 && members.iter().all(|(key, _)| arity(key).is_none()) => {
             let text =
                 format_args!("this object has no operator: providers return the application's default");
-            return findings.warning(rule::FLAGD_UNKNOWN_OPERATOR, path, text);
+            return findings.fault(rule::FLAGD_UNKNOWN_OPERATOR, path, text);
         }
         Null | Float | List(_) | Object(_) => return,
     };
@@ -112,7 +112,7 @@ pub(super) fn check_results(
             "the result {} is not among the variants: providers return the application's default",
             Quoted(&name)
         );
-        findings.warning(rule::FLAGD_UNKNOWN_VARIANT, path, text);
+        findings.fault(rule::FLAGD_UNKNOWN_VARIANT, path, text);
     }
 }
 
@@ -137,13 +137,13 @@ fn check_operation(operator: &str, operand: &Expression<'_>, path: &Path<'_>, fi
             "{} is not an operator that all flagd providers know: the others return the application's default",
             Quoted(operator)
         );
-        return findings.warning(rule::FLAGD_UNKNOWN_OPERATOR, path, text);
+        return findings.fault(rule::FLAGD_UNKNOWN_OPERATOR, path, text);
     };
     if let ("$ref", Text(_)) = (operator, operand) {
         return;
     }
     let mut wrong = |path: &Path<'_>, expected: &str| {
-        findings.warning(rule::FLAGD_WRONG_ARGUMENT, path, format_args!("\"{operator}\" takes {expected}"));
+        findings.fault(rule::FLAGD_WRONG_ARGUMENT, path, format_args!("\"{operator}\" takes {expected}"));
     };
     let arguments = operand.arguments();
     match arguments.len() {

@@ -47,7 +47,7 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
         for (key, is_needed) in [("field", has_field), ("operator", compares)] {
             if is_needed && member(key).is_none() {
                 let text = format_args!("the type {of_type} needs \"{key}\": SDKs treat all users alike");
-                findings.warning(rule::STATSIG_MISSING_KEY, &path.key(key), text);
+                findings.fault(rule::STATSIG_MISSING_KEY, &path.key(key), text);
             }
         }
         let unit = member("idType").and_then(Node::string).unwrap_or_default();
@@ -90,7 +90,7 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
             let text = format_args!(
                 "the type public ignores \"targetValue\", so every user meets this condition: choose a type such as user_field"
             );
-            findings.warning(rule::STATSIG_UNKNOWN_KEY, &path, text);
+            findings.fault(rule::STATSIG_UNKNOWN_KEY, &path, text);
         }
         if of_type == "experiment_group"
             && let Some(experiment) = project.get("dynamic_configs", &field)
@@ -122,7 +122,7 @@ fn check_target(operator: &str, target: Node<'_>, path: &Path<'_>, findings: &mu
         }
         kind if takes_set || WITH_LIST.contains(&operator) => {
             let text = format_args!("\"{operator}\" takes an array, not {kind}: no user is in this list");
-            findings.warning(rule::STATSIG_WRONG_TYPE, path, text);
+            findings.fault(rule::STATSIG_WRONG_TYPE, path, text);
         }
         _ => {}
     }

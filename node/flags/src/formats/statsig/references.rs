@@ -65,7 +65,7 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
     }
     for gate in endless_gates(gates.len(), &askers) {
         let text = format_args!("its rules lead into a cycle of gates, which SDKs cannot evaluate");
-        findings.warning(rule::STATSIG_GATE_CYCLE, &Path::Root.key(GATES).key(gates[gate].0), text);
+        findings.fault(rule::STATSIG_GATE_CYCLE, &Path::Root.key(GATES).key(gates[gate].0), text);
     }
 }
 

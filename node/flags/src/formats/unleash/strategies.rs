@@ -76,7 +76,7 @@ fn check_stickiness(owner: Node<'_>, path: &Path<'_>, findings: &mut Findings) {
             "SDKs take {} for a field of the context, which users may not have: write \"{name}\"",
             Quoted(&word)
         );
-        findings.warning(RULES.unknown_value, &path.key("stickiness"), text);
+        findings.fault(RULES.unknown_value, &path.key("stickiness"), text);
     }
 }
 
@@ -88,7 +88,11 @@ fn check_parameters(strategy: &Members<'_>, path: &Path<'_>, findings: &mut Find
         let advice = meant.map(|name| format!(": write \"{name}\"")).unwrap_or_default();
         let text =
             format_args!("{} passes no user unless the application implements it{advice}", Quoted(&name));
-        findings.warning(RULES.unknown_value, &path.key("name"), text);
+        if meant.is_some() {
+            findings.fault(RULES.unknown_value, &path.key("name"), text);
+        } else {
+            findings.warning(RULES.unknown_value, &path.key("name"), text);
+        }
     }
     let (parameter, path) = (known.unwrap_or(Parameter::None), path.key("parameters"));
     let Some(parameters) = given(strategy, "parameters") else {
@@ -109,12 +113,12 @@ fn check_parameters(strategy: &Members<'_>, path: &Path<'_>, findings: &mut Find
     match parameters.member(key).map(Node::string) {
         None => {
             let text = format_args!("\"{key}\" is missing, so this strategy passes no user");
-            findings.warning(RULES.missing_key, &path.key(key), text);
+            findings.fault(RULES.missing_key, &path.key(key), text);
         }
         Some(Some(text)) if matches!(parameter, Parameter::Percentage(_)) && !is_percentage(&text) => {
             let text =
                 format_args!("{} is not a whole number from 0 to 100, so SDKs may disagree", Quoted(&text));
-            findings.warning(RULES.out_of_range, &path.key(key), text);
+            findings.fault(RULES.out_of_range, &path.key(key), text);
         }
         Some(_) => {}
     }

@@ -1,0 +1,64 @@
+//! Finds what a change would break in flags. That is refused with or without a rollout policy.
+
+use std::collections::{BTreeSet, HashMap, HashSet};
+
+use meridian_model::id_list::IdListName;
+use meridian_model::{Format, Shown};
+
+use crate::findings::{Finding, rule};
+use crate::formats::change::changed_types_of_indexed;
+use crate::formats::{self, Options};
+use crate::objects::{Connection, Index, Type};
+
+/// More would not fit into a refusal.
+const MAX_FINDINGS: usize = 10;
+
+/// The faults that `new` has beyond those of `old`, so that an old fault blocks no change of another flag.
+pub fn new_faults(old: &Index, new: &Index) -> Vec<Finding> {
+    let faults = |index: &Index| {
+        let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
+        formats::check_with(index.format(), index.document(), options).unwrap_or_default().faults
+    };
+    let (known, found) = (faults(old), faults(new));
+    // A path changes when a rule or a feature moves in its list, so only the number of equal faults tells.
+    let mut surplus = HashMap::<&str, isize>::new();
+    found.iter().for_each(|fault| *surplus.entry(&fault.message).or_default() += 1);
+    known.iter().for_each(|fault| *surplus.entry(&fault.message).or_default() -= 1);
+    let places: HashSet<_> = known.iter().map(|fault| (&fault.path, &fault.message)).collect();
+    let added = found
+        .iter()
+        .filter(|fault| surplus[&*fault.message] > 0 && !places.contains(&(&fault.path, &fault.message)));
+    added.take(MAX_FINDINGS).map(as_fault).collect()
+}
+
+/// Typed SDKs give the application's default for a value of another type. Plain JSON has no such SDK.
+pub fn new_types(old: &Index, new: &Index) -> Vec<Finding> {
+    if new.format() == Format::Json {
+        return Vec::new();
+    }
+    changed_types_of_indexed(old, new).iter().map(as_fault).collect()
+}
+
+/// One finding for each missing ID list to which `new` adds a reference. Its path is the list's id.
+pub fn missing_lists(old: &Index, new: &Index, id_lists: &[IdListName]) -> Vec<Finding> {
+    let existing: HashSet<_> = id_lists.iter().map(|name| Type::List.id(name.as_str())).collect();
+    let mut told = BTreeSet::new();
+    let added = new.references().iter().filter(|reference| {
+        reference.connection == Connection::List
+            && !existing.contains(&reference.to)
+            && old.references_from(&reference.from).iter().all(|known| known.to != reference.to)
+            && told.insert(&reference.to)
+    });
+    let finding = added.map(|reference| {
+        let text = format!(
+            "{} uses this ID list, which does not exist: first create it with `meridian list set`",
+            Shown(&reference.from)
+        );
+        Finding::warning(rule::CHANGE_REFERENCE, text).at(&reference.to)
+    });
+    finding.take(MAX_FINDINGS).collect()
+}
+
+fn as_fault(finding: &Finding) -> Finding {
+    Finding { rule: rule::CHANGE_FAULT, ..finding.clone() }
+}

@@ -29,7 +29,6 @@ pub(super) struct WithoutFile {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Prune {
-    #[serde(alias = "needs-accept")]
     Deletes,
     /// Its source is not `apply`.
     KeepsUnapplied,

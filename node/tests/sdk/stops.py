@@ -51,8 +51,9 @@ def stop(cluster, environment, project):
         answer = json.loads(cluster.meridian("flag", "stop", environment, *ids, *options, "--output", "json"))
         stated.update({stop["id"]: json.loads(stop["gives"]) for stop in answer["stops"]})
 
+    dry_run = ["flag", "stop", environment, *project.ids, "--dry-run", "--output", "json"]
     # A flag whose value is not known gets the first one that the refusal offers.
-    while (tried := cluster.call("flag", "stop", environment, *project.ids, "--dry-run", "--output", "json", code=None)).returncode:
+    while (tried := cluster.call(*dry_run, code=None)).returncode:
         [first, *_] = json.loads(tried.stderr)["error"]["findings"]
         offered = shlex.split(first["message"].split("`")[1])[-1]
         run([first["path"]], "--value", "{}" if offered == "VALUE" else offered)

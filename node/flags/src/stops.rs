@@ -362,11 +362,12 @@ fn activity_member(of_type: Type, object: Node<'_>) -> Option<&'static str> {
 
 /// A flag that has the record of a stop in `sent`, and none in `served`.
 pub fn with_ended_stop<'a>(served: &Index, sent: &'a Index) -> Option<&'a Id> {
-    let is_marked = |index: &Index, object| has_record(Node::of(index.source(object)));
-    let mut marked = sent.objects().iter().filter(|flag| is_marked(sent, flag));
-    marked
-        .find(|flag| served.get(&flag.id).is_some_and(|now| !now.is_stopped && !is_marked(served, now)))
-        .map(|flag| &flag.id)
+    let mut marked = sent.objects().iter().map(|flag| &flag.id).filter(|id| has_stop_record(sent, id));
+    marked.find(|id| served.get(id).is_some_and(|now| !now.is_stopped) && !has_stop_record(served, id))
+}
+
+pub(crate) fn has_stop_record(index: &Index, id: &str) -> bool {
+    index.get(id).is_some_and(|object| has_record(Node::of(index.source(object))))
 }
 
 pub(crate) fn has_marks(of_type: Type, object: Node<'_>) -> bool {

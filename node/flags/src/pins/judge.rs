@@ -20,7 +20,7 @@ use crate::edits::{self, Change};
 use crate::formats::Options;
 use crate::objects::nested::is_displaced;
 use crate::objects::{Id, Index, SafeValue, changed_ids};
-use crate::stops::{Stop, is_inverted, published_in};
+use crate::stops::{Stop, has_stop_record, is_inverted, published_in};
 
 /// What is kept can meet another pin: the switch may give an object that was taken back, and the settled object may have
 /// the switch on.
@@ -106,11 +106,13 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         let stop = over_sent.get(&pin.id).cloned().or_else(|| held(sent, pin));
         let published =
             match recorded(&pin.id).unwrap_or_else(|| published_in(sent, &pin.id, stop.as_deref())) {
-                // A file that was saved from `meridian get` has the form of the stop, which no author has written.
-                Published::Forced if writer.origin != Origin::Mirror => match last_published(pin) {
-                    Published::Absent => Published::On,
-                    earlier => earlier,
-                },
+                // A file that was saved from `meridian get` has the record of the stop, which no author has written.
+                Published::Forced if writer.origin != Origin::Mirror && has_stop_record(sent, &pin.id) => {
+                    match last_published(pin) {
+                        Published::Absent => Published::On,
+                        earlier => earlier,
+                    }
+                }
                 published => published,
             };
         ruling.published.push((pin.id.clone(), published));

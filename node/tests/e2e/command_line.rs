@@ -92,13 +92,13 @@ fn advice_leads_from_an_empty_cluster_to_a_rollback() {
     let cluster = ManualCluster::new(1).start();
     let run = |line: &str| -> CommandOutput { cluster.meridian(&words(line)) };
     let (first, second) = (file("1"), file("2"));
-    let publish = format!("publish shop/live {}", first.path().display());
-    run(&publish).fails(2, &["is one of json, statsig, flagd"]);
-    let publish = format!("{publish} --format json -m first");
+    let without_format = format!("publish shop/live {}", first.path().display());
+    let publish = format!("{without_format} --format json -m first");
     let refusal = run(&publish).fails(3, &[]);
     let create_environment = advice(&refusal, "meridian env create");
     run(advice(&run(create_environment).fails(3, &[]), "meridian project create")).ok();
     run(create_environment).ok();
+    run(&without_format).fails(2, &["--format with one of json, statsig, flagd"]);
     run(&publish).ok();
     run("env list shop").says(&["shop", "live"]);
     run("env list blog").fails(3, &["project blog"]);

@@ -42,7 +42,9 @@ fn repair(restored: &[&Index], pins: &[Numbered], source: &Index, flag: &Object)
     let is_on = versions.iter().any(|it| it.get(id).is_some_and(|flag| flag.enabled == Some(true)));
     // A nested flag cannot be added without the entry around it.
     let is_missing = versions.is_empty() && source.owner(id).is_none();
-    let is_unprotected = || match stop_of(pins, id).and_then(|pin| held(restored.first()?, pin)) {
+    // A stop that the restored rollout ends would not outlast it.
+    let lasting = stop_of(pins, id).filter(|pin| pin.ends_with.is_none());
+    let is_unprotected = || match lasting.and_then(|pin| held(restored.first()?, pin)) {
         Some(stop) => gives.as_ref().is_some_and(|value| value.json != stop.value.json),
         None => has_marks(flag.of_type, Node::of(source.source(flag))),
     };

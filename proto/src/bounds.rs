@@ -209,8 +209,11 @@ pub const MAX_LOSSES: usize = 64;
 /// With more changed fields, a pin holds the whole object as one field.
 pub const MAX_PINNED_FIELDS: usize = 16;
 
-/// With more changed ids, a pin holds the whole list. Its row then stays small.
+/// The ids in the pin that each change of a list rewrites.
 pub const MAX_PINNED_IDS: usize = 1_000;
+
+/// With more ids that were changed by hand, a pin holds the whole list. They fit into [`MAX_NEW_PINS_BYTES`].
+pub const MAX_HELD_IDS: usize = 100_000;
 
 /// The queue of an environment. The leader checks each change alone before it releases them.
 pub const MAX_QUEUED_CHANGES: usize = 64;

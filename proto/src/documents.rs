@@ -136,6 +136,11 @@ impl Format {
         self.types().is_empty()
     }
 
+    /// Whether it is the format of a flag SDK, unlike plain JSON and text.
+    pub const fn has_flags(self) -> bool {
+        !self.is_opaque() && !matches!(self, Self::Json)
+    }
+
     /// Whether the vendor evaluates flags only for its client keys, which begin with `client-`.
     pub const fn has_client_keys(self) -> bool {
         self.row().has_client_keys

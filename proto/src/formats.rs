@@ -13,7 +13,7 @@ pub const SNAPSHOT: u32 = 2;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
-pub const STATE: u32 = 8;
+pub const STATE: u32 = 9;
 
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;
@@ -32,6 +32,9 @@ pub const ROTATIONS_STATE_VERSION: u32 = 7;
 
 /// The first [`STATE`] in which a release records the flags that it has stopped or resumed, and whether it began a rollout.
 pub const ACTIONS_STATE_VERSION: u32 = 8;
+
+/// The first [`STATE`] in which each list has pins, also without a source and for many ids.
+pub const LIST_PINS_STATE_VERSION: u32 = 9;
 
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.

@@ -13,7 +13,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [Bug; 31] = [
+const BUGS: [Bug; 30] = [
     bug("ack-before-quorum", 1, "a leader takes entries for written that no follower was sent"),
     bug("skip-fsync", 1, "the log says that entries are durable before they are"),
     bug("ignore-failed-sync", 1, "a failed sync counts as a durable one"),
@@ -28,7 +28,6 @@ const BUGS: [Bug; 31] = [
     bug("advance-unseen", 3, "a stage ends although its nodes are silent"),
     bug("revert-by-pointer", 1, "a revert moves the pointer back to the old version"),
     bug("publish-clears-regions", 1, "a publish during a rollout goes to all regions"),
-    bug("visitors-get-new-version", 1, "a client that fails over gets a version before its region's stage"),
     Bug {
         scene: Some(Scene::Deposed),
         ..bug("skip-log-alignment", 1, "a start leaves a log that contradicts the snapshot")

@@ -54,11 +54,6 @@ pub fn operator_message(message: &str) -> &str {
     message.split_once(": ").map_or("", |(_, own)| own)
 }
 
-/// Whether the `Pin.summary` is that of a stop. Below state version 5, no field of the pin tells it from a switch.
-pub fn is_stop(summary: &str) -> bool {
-    summary == "stopped"
-}
-
 /// Whether a `Changed.effect` says what users get. The others are one word, such as `added`.
 pub fn describes_users(effect: &str) -> bool {
     effect.contains(' ')

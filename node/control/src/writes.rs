@@ -45,7 +45,6 @@ mod rollback;
 mod rollback_target;
 mod route;
 mod running;
-mod safe_values;
 mod schedule;
 mod size;
 mod targets;
@@ -97,7 +96,6 @@ struct Shared {
     turns: turns::Turns<EnvironmentRef>,
     syncs: mirror::Syncs,
     interventions: Interventions,
-    without_safe_values: safe_values::WithoutSafeValues,
 }
 
 impl Writes {
@@ -111,7 +109,6 @@ impl Writes {
             turns: turns::Turns::new(MAX_WAITING_CHANGES),
             syncs: mirror::Syncs::default(),
             interventions: Interventions::default(),
-            without_safe_values: Default::default(),
         }))
     }
 

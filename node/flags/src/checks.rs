@@ -1,18 +1,20 @@
-//! The checks that a rollout policy enforces on the difference between two documents.
+//! The checks of the difference between two documents.
 //!
-//! All findings are warnings here, and the leader decides which of them refuse. Layout and the order of keys
+//! [`Rules`] runs them, and decides which findings refuse a write. Layout and the order of keys
 //! do not count. Each object and condition is compared once, however many rules share it.
 
 mod breakage;
 mod payloads;
+mod rules;
 
 use std::borrow::Cow;
 use std::collections::{BTreeMap, HashMap};
 
 use serde_json::Value;
 
-pub use breakage::{missing_lists, new_faults, new_types};
-pub use payloads::payloads;
+pub(crate) use breakage::new_faults;
+use payloads::payloads;
+pub use rules::{Checked, Maker, Rules};
 
 use meridian_model::rollout::Limits;
 
@@ -25,12 +27,12 @@ use crate::objects::{Index, Object, TooManyObjects};
 const MAX_EXAMPLES: usize = 3;
 
 #[derive(Debug, Default)]
-pub struct Comparison {
-    pub findings: Vec<Finding>,
+struct Comparison {
+    findings: Vec<Finding>,
     /// The ids of the objects that are gone.
-    pub removed: Vec<String>,
+    removed: Vec<String>,
     /// The rules of the findings that concern most objects, as those of a truncated export do.
-    pub of_most: Vec<&'static str>,
+    of_most: Vec<&'static str>,
 }
 
 pub fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> {
@@ -40,7 +42,7 @@ pub fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> 
     })
 }
 
-pub fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
+fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
     let before = old.objects().iter().filter(|object| is_counted(object));
     let tally = Tally::new(before, |id| new.get(id).is_some(), &edits(old, new));
     let all = tally.kept + tally.removed.len() as u64;

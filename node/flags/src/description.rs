@@ -1,23 +1,28 @@
 //! The one description of a change, for dry runs, answers, histories and messages: `checkout: 10 % → 50 %`.
 //!
-//! It holds no value of a config, because it reaches chats. It calls each value other than true and false by the name of its
-//! variant, and of the values in conditions it has only countries.
+//! It is derived from the documents for each reader and never stored, because a config can hold a secret.
 
 use meridian_model::Shown;
 use meridian_model::facts::{Action, ObjectEdit};
 
-use crate::objects::{Index, REST, changed_members, edit_between};
+pub use crate::objects::Values;
+use crate::objects::{Index, REST, changed_members, edit_between, short_value};
 use crate::rule_model::grammar::is_numbered;
-use crate::rules;
+use crate::rules::{self, BeforeAfter};
 
 /// Describes an object that differs between the documents. Blocks.
-pub fn describe(old: &Index, new: &Index, id: &str, action: Option<Action>) -> String {
+pub fn describe(old: &Index, new: &Index, id: &str, action: Option<Action>, values: Values) -> String {
     if new.format().is_opaque() && id == REST {
         return "the text changed".to_owned();
     }
     let edit = edit_between(old, new, id);
-    let what = match (edit, rules::audience(old, id), rules::audience(new, id)) {
+    let json = |index: &Index| match values {
+        Values::Shown => Some(short_value(index.source(index.get(id)?))),
+        Values::Hidden => None,
+    };
+    let what = match (edit, rules::audience(old, id, values), rules::audience(new, id, values)) {
         (ObjectEdit::Deleted, Some(before), _) => format!("{before} → deleted"),
+        (ObjectEdit::Deleted, None, _) if let Some(before) = json(old) => format!("{before} → deleted"),
         (_, Some(before), Some(after)) if let Some(action) = action => {
             format!("{}, {before} → {after}", action.as_str())
         }
@@ -26,11 +31,20 @@ pub fn describe(old: &Index, new: &Index, id: &str, action: Option<Action>) -> S
         (ObjectEdit::Off, ..) if let Some(action) = action => format!("{}, now off", action.as_str()),
         _ if action.is_some() => return outline(id, edit, action),
         (ObjectEdit::Added, _, Some(after)) if rules::is_on_or_off(new, id) => format!("added for {after}"),
+        (ObjectEdit::Added, _, Some(after)) if values == Values::Shown => format!("added, {after}"),
+        (ObjectEdit::Added, _, None) if let Some(after) = json(new) => format!("added, {after}"),
         (ObjectEdit::On, Some(before), Some(after)) if before != after => format!("{before} → {after} (on)"),
         (_, Some(before), Some(after)) if before != after => format!("{before} → {after}"),
-        (ObjectEdit::Set, Some(_), Some(_)) if let Some(change) = dormant_change(old, new, id) => change,
-        (ObjectEdit::Set, ..) if let Some(members) = changed_members(old, new, id) => {
-            format!("{members} changed")
+        (ObjectEdit::Set, Some(_), Some(_)) if let Some(change) = finer_change(old, new, id, values) => {
+            change
+        }
+        (ObjectEdit::Set, ..) if let Some(members) = changed_members(old, new, id, values) => members,
+        // Other fields may have changed beside the switch.
+        (ObjectEdit::On | ObjectEdit::Off, None, None)
+            if values == Values::Shown
+                && let Some(members) = changed_members(old, new, id, values) =>
+        {
+            members
         }
         _ => return outline(id, edit, None),
     };
@@ -50,10 +64,17 @@ pub fn outline(id: &str, edit: ObjectEdit, action: Option<Action>) -> String {
     format!("{}: {what}", name(id))
 }
 
-/// Describes a change of the rules of a flag that stays off or stopped.
-fn dormant_change(old: &Index, new: &Index, id: &str) -> Option<String> {
-    let before = rules::dormant_audience(old, id)?;
-    let after = rules::dormant_audience(new, id)?;
+/// Describes a change of rules that a summary hides, because they are long, or because the flag stays off or stopped.
+fn finer_change(old: &Index, new: &Index, id: &str, values: Values) -> Option<String> {
+    if values == Values::Shown
+        && let Some(BeforeAfter { before: Some(before), after: Some(after) }) =
+            rules::before_and_after(old, new, id)
+        && before != after
+    {
+        return Some(format!("{before} → {after}"));
+    }
+    let before = rules::dormant_audience(old, id, values)?;
+    let after = rules::dormant_audience(new, id, values)?;
     (before != after).then(|| format!("{before} → {after} (once its rules apply)"))
 }
 

@@ -38,6 +38,8 @@ pub enum Change {
     Merge(Bytes),
     /// Switching on also lifts a stop, and so deletes a stub.
     Switch(bool),
+    /// Switches off, so that a boolean is false whatever its default.
+    Disable,
     /// Stops the object as far as that needs no record, which nodes below state version 5 would not take back.
     Stop,
     /// Has no effect on a document that cannot hold the stop.
@@ -51,7 +53,7 @@ pub enum Change {
 
 impl Change {
     pub(crate) fn is_switch(&self) -> bool {
-        matches!(self, Self::Switch(_) | Self::Stop | Self::Force(_) | Self::Resume(_))
+        matches!(self, Self::Switch(_) | Self::Disable | Self::Stop | Self::Force(_) | Self::Resume(_))
     }
 
     /// The id that this change of `name` is about. One of the documents has it, or the change adds it.
@@ -63,7 +65,7 @@ impl Change {
                     id == name && Type::split(id).is_some()
                 }
                 Self::AsIn(then) => then.get(id).is_some(),
-                Self::Merge(_) | Self::Switch(_) | Self::Stop | Self::Force(_) => false,
+                Self::Merge(_) | Self::Switch(_) | Self::Disable | Self::Stop | Self::Force(_) => false,
                 Self::Resume(_) | Self::Reword(_) | Self::Delete => false,
             };
             adds || documents.iter().any(|index| index.get(id).is_some())
@@ -315,7 +317,7 @@ fn changed_text(
         }
         Change::Force(stop) => stop.force(index, id, layout),
         Change::Resume(resumption) => object.and_then(|object| resumption.text(index, object, layout)),
-        Change::Switch(_) | Change::Stop => {
+        Change::Switch(_) | Change::Disable | Change::Stop => {
             let Some(old) = old else { return Ok(None) };
             stops::position(of_type, old).ok_or_else(|| ObjectError::NoSwitch(id.clone()))?;
             let off = || switch::set(of_type, old, false, layout);
@@ -323,6 +325,7 @@ fn changed_text(
                 Change::Switch(true) if stop::is_stub(old) => None,
                 Change::Switch(true) => Some(stops::enabled(of_type, old, layout)),
                 Change::Switch(false) => Some(off()),
+                Change::Disable => Some(stops::disabled(of_type, old, layout)),
                 _ => stops::force(of_type, old, None, layout)
                     .filter(|forced| !stop::has_record(Node::of(forced)) || stop::has_record(old))
                     .or_else(|| Some(off())),

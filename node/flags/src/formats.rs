@@ -170,8 +170,6 @@ pub struct Report {
     findings: Vec<Finding>,
     /// Each place at which a warning means that a flag is broken.
     pub faults: Vec<Finding>,
-    /// False only if no flag declares a safe value.
-    pub has_safe_values: bool,
     /// How much an accepted document holds.
     pub content: Content,
 }

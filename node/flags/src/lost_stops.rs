@@ -6,7 +6,7 @@ use crate::json::Node;
 use crate::objects::{Id, Index, Object, SafeValue};
 use crate::pins::{held, stop_of};
 use crate::stop_values::doubt;
-use crate::stops::{Stop, has_marks};
+use crate::stops::{Stop, has_marks, has_stop_record};
 
 /// How a flag stays as the source has it.
 #[derive(Debug, PartialEq, Eq)]
@@ -46,6 +46,10 @@ fn repair(restored: &[&Index], pins: &[Numbered], source: &Index, flag: &Object)
     let lasting = stop_of(pins, id).filter(|pin| pin.ends_with.is_none());
     let is_unprotected = || match lasting.and_then(|pin| held(restored.first()?, pin)) {
         Some(stop) => gives.as_ref().is_some_and(|value| value.json != stop.value.json),
+        // A disabled flag can have the form of a stop, so only the record tells a later stop from it.
+        None if pins.iter().any(|(_, pin)| pin.id == *id && pin.is_disabling()) => {
+            has_stop_record(source, id)
+        }
         None => has_marks(flag.of_type, Node::of(source.source(flag))),
     };
     if !is_on && !is_missing && !is_unprotected() {

@@ -27,8 +27,8 @@ pub use nested::why_no_flag;
 pub use stop::SafeValue;
 pub(crate) use value::changed_members;
 pub use value::{
-    ObjectValue, changed_ids, changed_values, differs_in_value, edit_between, has_other_form, short_value,
-    with_change,
+    ObjectValue, Values, changed_ids, changed_values, differs_in_value, edit_between, has_other_form,
+    short_value, with_change,
 };
 
 use meridian_model::ids::Digest;

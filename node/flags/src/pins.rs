@@ -3,7 +3,9 @@
 mod below;
 mod hits;
 mod judge;
+mod keep;
 mod layer;
+mod lists;
 mod make;
 mod ruling;
 mod stops;
@@ -13,9 +15,10 @@ mod tests;
 pub use hits::{Effect, PinHit, Switched, Writer};
 pub use judge::{Named, WholeWrite, Write, is_switched_here, judge};
 pub use layer::{Layer, Layered, lifted, resumed};
+pub use lists::HeldIds;
 pub use make::{Maker, NewPins, Step};
 pub use ruling::{OtherItem, Ruling};
-pub use stops::{Stops, held, stop_of};
+pub use stops::{Stops, held, only_stops, stop_of};
 
 #[cfg(test)]
 use tests::planted;

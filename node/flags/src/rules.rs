@@ -26,6 +26,7 @@ use words::Words;
 use crate::formats::{dialect, stopping};
 use crate::json::Node;
 use crate::json::text::Layout;
+use crate::objects::Values;
 use crate::objects::{Index, SAFE_VALUE, Type, stop};
 use crate::rule_model::grammar::{self, Grammar, Source, Writing};
 use crate::rule_model::{Abilities, Condition, Flag, Kind, Reach, Rule, State, Test, ValueType, countries};
@@ -93,18 +94,21 @@ pub(crate) fn is_on_or_off(index: &Index, id: &str) -> bool {
     stored(index, id).is_some_and(|flag| flag.value_type == ValueType::Boolean)
 }
 
-/// Which users get what from an object, without its values, and without those of its conditions, apart from countries.
-pub(crate) fn audience(index: &Index, id: &str) -> Option<String> {
-    audience_of(index, stored(index, id)?)
+/// Which users get what from an object.
+pub(crate) fn audience(index: &Index, id: &str, values: Values) -> Option<String> {
+    audience_of(index, stored(index, id)?, values)
 }
 
 /// The [`audience`] that the rules of a flag give once it is on. `None` for a flag that is on.
-pub(crate) fn dormant_audience(index: &Index, id: &str) -> Option<String> {
+pub(crate) fn dormant_audience(index: &Index, id: &str, values: Values) -> Option<String> {
     let flag = stored(index, id).filter(|flag| flag.state != State::Active)?;
-    audience_of(index, Flag { state: State::Active, ..flag })
+    audience_of(index, Flag { state: State::Active, ..flag }, values)
 }
 
-fn audience_of(index: &Index, mut flag: Flag) -> Option<String> {
+fn audience_of(index: &Index, mut flag: Flag, values: Values) -> Option<String> {
+    if values == Values::Shown {
+        return Some(Words::short(index, dialect(index.format()).rules?, &flag).summary().0);
+    }
     for condition in flag.rules.iter_mut().flat_map(|rule| &mut rule.conditions) {
         condition.sentence.clear();
         if let Test::Attribute { attribute, values, .. } = &mut condition.test

@@ -218,6 +218,15 @@ pub(crate) fn enabled(of_type: Type, object: Node<'_>, layout: Layout<'_>) -> St
     switch::set(of_type, Node::of(&lift(of_type, Node::of(&published), layout)), true, layout)
 }
 
+/// The text of an object that is off. A boolean then gives false, even where the switch alone would leave it to a default.
+pub(crate) fn disabled(of_type: Type, object: Node<'_>, layout: Layout<'_>) -> String {
+    let off = switch::set(of_type, object, false, layout);
+    let usual = stopping(of_type).and_then(|stopping| (stopping.safe_value)(of_type, object));
+    let needs_false = position(of_type, Node::of(&off)) == Some(Position::Off);
+    let value = usual.filter(|value| needs_false && value.json == "false");
+    value.and_then(|value| force(of_type, object, Some(value), layout)).unwrap_or(off)
+}
+
 /// The same object with its switch on.
 pub(crate) fn switched_on(value: &ObjectValue, id: &str) -> ObjectValue {
     let of_type = Type::split(id).map(|(of_type, _)| of_type).filter(|of_type| of_type.switch().is_some());

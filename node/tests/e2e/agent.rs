@@ -72,7 +72,7 @@ fn agent_has_only_what_its_key_reads_and_passes_lists_and_events() {
     change("add", "web_users", 40_000..40_001, &[]);
     wait_equal();
     // The node writes a new and shorter file.
-    change("set", "web_users", 0..10, &["--accept", "removed"]);
+    change("set", "web_users", 0..10, &["--accept", "removed", "--over", "web_users"]);
     wait_equal();
     assert_eq!(list(&agent, &key, "billing_users"), None);
     let cache = String::from_utf8_lossy(&fs::read(agent.data_dir.join("relayed")).unwrap()).into_owned();

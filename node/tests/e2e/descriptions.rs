@@ -28,7 +28,7 @@ fn messages(at: &Fixture) -> Vec<String> {
 fn all_places_say_stopped_resumed_and_the_percentage() {
     let at = Fixture::empty("described-alike");
     at.cluster.publish(&at.environment, "flagd", flags(), &[]).ok();
-    for (line, description) in [
+    for (line, in_chat) in [
         ("flag stop ENV cart", "cart: stopped, everybody → nobody (off)"),
         ("flag resume ENV cart", "cart: resumed, nobody (off) → everybody"),
         ("flag ramp ENV items 10", "items: variant small → variant large for 10 %, variant small for 90 %"),
@@ -41,11 +41,12 @@ fn all_places_say_stopped_resumed_and_the_percentage() {
         ("flag ramp ENV banner 5", "banner: everybody → 5 %"),
         ("rollback ENV", "banner: 5 % → everybody"),
     ] {
+        let description = &*in_chat.replace("variant small", "4711").replace("variant large", "90210");
         at.run(&format!("{line} --dry-run")).says(&["valid: ", description]);
         at.run(line).says(&[description]);
         at.run("history ENV --limit 1").says(&[description]);
         let message = messages(&at).pop().unwrap();
-        assert!(message.contains(description), "{message}");
+        assert!(message.contains(in_chat), "{message}");
     }
     at.run("flag history ENV cart --limit 1").says(&[" resumed  "]);
     let all = messages(&at).join("\n");
@@ -74,4 +75,24 @@ fn stop_inside_plain_json_names_its_flag() {
     at.cluster.publish(&at.environment, "json", r#"{"features": {"cart": true, "search": true}}"#, &[]).ok();
     at.run("flag stop ENV features.cart").says(&["features.cart: stopped, now off"]);
     at.run("history ENV --limit 1").says(&["features.cart: stopped, now off"]);
+}
+
+#[test]
+fn files_say_what_they_delete_first_and_give_the_values() {
+    let at = Fixture::empty("described-files");
+    let file = |timeout: u32, names: std::ops::Range<u32>| {
+        let mut file: serde_json::Value = names.map(|n| (format!("k{n:02}"), serde_json::json!(n))).collect();
+        file["api"] = serde_json::json!({"timeout": timeout});
+        file
+    };
+    at.admin.with_file("publish ENV FILE --format json", &file(86_400, 0..3)).ok();
+    let lines = ["  k00: 0 → deleted\n  api: timeout 86400 → 13579\n  k03: added, 3\n", "  and 9 more\n"];
+    at.write("ENV.json", file(13_579, 1..30));
+    at.says("plan DIR", 2, &lines);
+    at.says("apply DIR", 0, &lines);
+    at.run("history ENV --limit 1").says(&["k00: 0 → deleted, api: timeout 86400 → 13579"]);
+    at.admin.with_file("publish ENV FILE", &file(24_680, 1..30)).says(&["api: timeout 13579 → 24680"]);
+    let logged =
+        messages(&at).join("\n") + &at.run("audit tail --project described-files --output json").ok();
+    assert!(logged.contains("api: timeout changed") && !logged.contains("13579 "), "{logged}");
 }

@@ -32,7 +32,7 @@ fn format_change_requires_accept_flag() {
     assert!(cluster.meridian(&["apply", directory, "--accept", "format"]).ok().contains("version 2 (json"));
     assert!(cluster.meridian(&["rollback", &environment]).ok().contains("change/format"));
     assert_eq!(cluster.meridian(&["drift", directory]).code, 2, "the bytes are the same, the format is not");
-    let accepted = [&publish[..], &["--accept", "format"]].concat();
+    let accepted = [&publish[..], &["--accept", "format", "--again"]].concat();
     assert!(cluster.meridian(&accepted).ok().contains("version 4 (json"));
 }
 

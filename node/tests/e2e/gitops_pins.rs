@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, ManualCluster};
+use crate::support::Fixture;
 
 pub(super) fn shop(price: u32, title: u32) -> Value {
     json!({"cart": {"enabled": true}, "shop": {"price": price, "title": title}})
@@ -117,7 +117,7 @@ fn only_agreement_of_files_ends_kill_switch() {
     at.run("rollout use ENV now").ok();
     at.run("flag disable ENV cart --message INC-1").ok();
     at.write(".fix", without_cart(shop(10, 2)));
-    at.run("publish ENV DIR/.fix --format json --message [reconciled]").ok();
+    at.run("publish ENV DIR/.fix --format json").ok();
     at.run("apply DIR").fails(4, &["entry/cart", "INC-1"]);
 
     commit(&at, without_cart(shop(10, 2))).says("plan DIR", 0, &["other pins: entry/cart (off)"]);
@@ -135,48 +135,38 @@ fn kill_switch_outlasts_aborted_apply_over_it() {
 }
 
 #[test]
-fn warn_mode_lets_take_back_pass_and_still_stops_at_switch() {
-    let at = applied("warned");
-    at.run("pin mode warn ENV").ok();
-    commit(&at, shop(0, 1)).run("apply DIR").ok();
-    at.run("rollout abort ENV --reason free").ok();
-    at.run("apply DIR").fails(5, &["free"]);
-    at.run("flag disable ENV cart --now --reason INC-1").ok();
-    commit(&at, shop(0, 2)).run("apply DIR").fails(4, &["INC-1"]);
-    at.says("apply DIR --over cart", 0, &["free", "pin/ended"]);
-}
-
-#[test]
-fn history_protects_below_state_version_4() {
-    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "3")]);
-    let files = tempfile::tempdir().unwrap();
-    fs::create_dir(files.path().join("shop")).unwrap();
-    fs::write(files.path().join("shop/live.json"), shop(10, 1).to_string()).unwrap();
-    let apply = ["apply", files.path().to_str().unwrap()];
-    cluster.meridian(&apply).ok();
-    cluster.meridian(&["flag", "disable", "shop/live", "cart"]).ok();
-    cluster.meridian(&apply).fails(4, &["entry/cart was changed by hand (version 2"]);
-    cluster.meridian(&[&apply[..], &["--over", "cart"]].concat()).ok();
-}
-
-/// No pin records this edit, because the environment has no source yet.
-#[test]
-fn history_protects_until_document_becomes_source() {
+fn first_apply_keeps_earlier_edits() {
     let name = "a $(b)";
     let at = Fixture::staged("first", "json", &json!({name: 1}).to_string());
     at.run("rollout use ENV now").ok();
     at.write(".edit", json!({format!("entry/{name}"): 2}));
     at.run("object set ENV DIR/.edit").ok();
-    fs::create_dir(at.path("ENV.lists")).unwrap();
-    at.write("ENV.lists/b.txt", "1");
-    at.run("apply DIR").ok();
     commit(&at, json!({name: 1})).says(
         "plan DIR",
         2,
-        &["by hand (version 2", "needs --over 'entry/a $(b)'\n"],
+        &["by hand in version 2", "needs --over 'entry/a $(b)'\n"],
     );
-    at.run("apply DIR").fails(4, &["--over 'entry/a $(b)'"]);
-    commit(&at, json!({name: 2, "c": 1})).says("apply DIR --output json", 0, &["[reconciled]"]);
+    at.run("apply DIR").fails(4, &["--over 'entry/a $(b)'", "--keep-pins"]);
+    commit(&at, json!({name: 2, "c": 1})).says("apply DIR", 0, &["c: added, 1"]);
+}
+
+#[test]
+fn git_owns_some_flags_while_people_edit_others() {
+    let at = applied("shared");
+    at.admin.with_file("object set ENV FILE", &json!({"entry/chat": true})).ok();
+    commit(&at, shop(11, 1)).says(
+        "plan DIR --keep-pins --check",
+        0,
+        &["shop: price 10 → 11", "kept whatever these"],
+    );
+    at.finish_rollout();
+    at.says("apply DIR --keep-pins", 0, &["shop: price 10 → 11"]);
+    at.finish_rollout();
+    at.admin.with_file("object set ENV FILE --now --reason slow", &json!({"entry/chat": false})).ok();
+    at.says("plan DIR --keep-pins", 0, &["entry/chat"]);
+    at.run("apply DIR --keep-pins").ok();
+    assert_eq!((&at.served()["chat"], &at.served()["shop"]["price"]), (&json!(false), &json!(11)));
+    at.run("apply DIR").fails(4, &["entry/chat"]);
 }
 
 #[test]
@@ -200,9 +190,9 @@ fn advice_of_staged_write_puts_the_pinned_change_back() {
     for (project, is_rolled_out) in [("way-back-during", false), ("way-back-after", true)] {
         let at = applied(project);
         let colleague = at.operator(&format!("{project}-bob --role publisher --project {project}"));
-        let edit = json!({"entry/shop": {"price": 5, "title": 1}});
-        colleague.with_file("object set ENV FILE --now --reason INC-812", &edit).ok();
-        let output = commit(&at, shop(11, 1)).run("apply DIR");
+        commit(&at, shop(11, 1)).run("apply DIR").ok();
+        colleague.run("rollout abort ENV --reason INC-812").ok();
+        let output = at.run("apply DIR --again");
         let said = output.stdout + &output.stderr;
         let warning = said.lines().find(|line| line.ends_with("(pin/ended)")).expect(&said);
         let advice = warning.split('`').filter_map(|it| it.strip_prefix("meridian ")).collect::<Vec<_>>();
@@ -211,7 +201,7 @@ fn advice_of_staged_write_puts_the_pinned_change_back() {
         }
         assert_eq!(at.served()["shop"]["price"], 11);
         at.run(advice[usize::from(is_rolled_out)]).ok();
-        assert_eq!(at.served()["shop"]["price"], 5);
+        assert_eq!(at.served()["shop"]["price"], 10);
     }
 }
 

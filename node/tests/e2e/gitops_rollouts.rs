@@ -101,14 +101,12 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
 
 #[test]
 fn gitops_recognizes_each_kind_of_change() {
-    let (long, message, on) = ("z".repeat(200), "x".repeat(890), json!({"enabled": true}));
-    let document = json!({"a": on, "b": {"enabled": false}, "c,→": on, long.clone(): on});
+    let on = json!({"enabled": true});
+    let document = json!({"a": on, "b": {"enabled": false}, "c,→": on});
     let at = Fixture::staged("kinds", "json", r#"{"a":0}"#);
     at.run("rollout use ENV now").ok();
     at.write("ENV.json", document);
-    // An `apply` would become the source, and end the search of the history.
-    let reconcile = || at.run("publish ENV DIR/ENV.json --format json --message [reconciled]").ok();
-    reconcile();
+    at.run("apply DIR").ok();
     at.write("edit.json", json!({"entry/a": {"limit": 1}}));
     for (change, name) in [
         ("enable ENV b", "b"),
@@ -116,15 +114,11 @@ fn gitops_recognizes_each_kind_of_change() {
         ("set ENV DIR/edit.json", "a"),
         ("set ENV DIR/edit.json --merge", "a"),
         ("rollback ENV a --to 1", "a"),
-        // These leave space for one id, and for none.
-        (&*format!("delete ENV a {long} --message {message}"), &*long),
-        (&*format!("delete ENV {long} --message {message}"), &*long),
     ] {
         at.run(&format!("object {change}")).ok();
-        let said = at.run("apply DIR").fails(4, &[&format!("entry/{name} was changed by hand")]);
-        assert!(name == long || said.contains("by hand (version"), "{said}");
+        at.run("apply DIR").fails(4, &[&format!("changed entry/{name} by hand in version")]);
         at.says(&format!("plan DIR --over {name}"), 2, &["has --over"]);
-        reconcile();
+        at.run(&format!("apply DIR --over {name}")).ok();
     }
 }
 

@@ -155,11 +155,11 @@ fn id_list_commands_apply_all_or_nothing() {
     }
     with("add", "d\ne,f\n", &[]).fails(5, &["line 2 is not an id", "nothing was changed"]);
     with("remove", "a\nb", &[]).fails(5, &["removes 2 of the 3 ids", "--accept removed"]);
-    with("set", "", &[]).fails(5, &["removes 3 of the 3 ids"]);
+    with("set", "", &["--over", "Beta"]).fails(5, &["removes 3 of the 3 ids"]);
     run("delete", &[]).fails(5, &["--accept removed"]);
     assert_eq!(run("check", &["a", "d"]).ok(), "ID  LISTED\na   yes\nd   no\n");
 
-    assert!(with("set", "b\nc\nd", &[]).ok().contains("1 added, 1 removed, 3 in"));
+    assert!(with("set", "b\nc\nd", &["--over", "Beta"]).ok().contains("1 added, 1 removed, 3 in"));
     let replaced = with("set", "d\nz", &["--accept", "removed", "--output", "json"]).json();
     assert_eq!(["added", "removed", "ids"].map(|field| replaced[field].clone()), [1, 2, 2]);
     let show = || cluster.meridian(&["list", "show", &at, "--output", "json"]).json();
@@ -186,7 +186,7 @@ fn id_list_export_that_matches_no_user_is_shown() {
     let added = run("add", file("1001\n1002\n").path().to_str().unwrap(), &[]);
     assert!(added.stderr.ends_with(": first \"1001\", last \"1002\"\n"), "{added:?}");
 
-    run("set", &export, &[]).fails(5, &[WARNING, "--accept removed"]);
+    run("set", &export, &["--over", "beta"]).fails(5, &[WARNING, "--accept removed"]);
     let removed = run("remove", &export, &["--output", "json"]).json();
     assert_eq!([&removed["first_id"], &removed["last_id"]], ["1001.0", "1002.0"]);
     let rules = removed["warnings"].as_array().unwrap().iter().map(|warning| &warning["rule"]);

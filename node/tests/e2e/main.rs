@@ -60,6 +60,7 @@ mod messages;
 mod mirrors;
 mod mitigations;
 mod objects;
+mod overwriting;
 mod pins;
 mod publish_checks;
 mod queue;

@@ -46,7 +46,7 @@ fn dry_run_answer_history_and_audit_have_one_description() {
     ] {
         at.run(line).says(&["cart: 10 % in DE → 50 % in DE"]);
     }
-    let way_back = at.admin.with_file("publish ENV FILE --format flagd --dry-run", &first);
+    let way_back = at.admin.with_file("publish ENV FILE --over cart --dry-run", &first);
     way_back.says(&["cart: 50 % in DE → 10 % in DE"]);
 }
 

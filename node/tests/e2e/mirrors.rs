@@ -213,7 +213,7 @@ fn mirror_copies_id_lists_and_keeps_ids_that_were_added_by_hand() {
     it.once().ok();
     assert_eq!(it.pins(), [""; 0]);
 
-    ids("list set VENDOR staff IDS --accept removed", "u2\n");
+    ids("list set VENDOR staff IDS --accept removed --over staff", "u2\n");
     it.is_held(5, "mirror resume mirror-listed/live --accept removed");
     it.run("mirror resume ENV --accept removed").ok();
     it.once().ok();
@@ -232,7 +232,6 @@ fn off_wins_on_either_side_unless_the_mirror_is_paused() {
     let (it, vendor) = Mirrored::of_stand_in("mirror-killed", "statsig");
     it.run("mirror add ENV SOURCE --import-key").ok();
     it.run("mirror add ENV SOURCE --import-key").ok();
-    it.run("pin mode warn ENV").ok();
     vendor.serve(project(1, &[]));
     it.once().ok();
     let poll = || http_get(&it.cluster.http["solo"], &format!("/v2/download_config_specs/{KEY}.json"));

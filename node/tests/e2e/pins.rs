@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{Cluster, ManualCluster, Team};
+use super::support::{ManualCluster, Team};
 
 const KILL: &str = "flag disable ENV cart --now --reason INC-812";
 const NO_PINS: [&str; 0] = [];
@@ -15,7 +15,6 @@ fn publish_stops_at_emergency_switch_of_another_operator() {
     team.ann.publish(11, 1, "--dry-run --output json").fails(4, &["object-conflict", "pin/stops"]);
     team.ann.run("pin list").says(&["pins-publish/live", "entry/cart", "pins-publish-bob", "INC-812"]);
     team.ann.run("rollout status ENV").says(&["pinned: ", "INC-812"]);
-    team.ann.run("status").says(&["pins-publish/live has 1 pin\n"]);
 
     team.ann.publish(11, 1, "--keep-pins").says(&["pin/kept"]);
     assert_eq!(team.cart_and_price(), (false, 11));
@@ -31,32 +30,53 @@ fn publish_stops_at_emergency_switch_of_another_operator() {
 }
 
 #[test]
-fn pin_mode_decides_between_refusal_and_warning() {
-    let team = Team::new("pins-modes");
-    let ended = ["pin/ended", "entry/cart"];
-    team.ann.run(KILL).ok();
-    team.ann.publish(11, 1, "").says(&ended);
-    team.bob.run("flag disable ENV cart").ok();
-    team.ann.publish(12, 1, "").says(&ended);
-
-    team.ann.run("pin mode strict ENV").fails(6, &[]);
-    team.admin.run("pin mode strict ENV").says(&["strict"]);
+fn own_old_file_is_refused_until_it_names_the_version() {
+    let team = Team::new("pins-own");
     let version = team.ann.json("flag disable ENV cart")["version"].take();
     team.ann.publish(13, 1, "").fails(4, &["--over entry/cart"]);
-    team.ann.publish(13, 1, &format!("--expect-version {version}")).says(&ended);
-
-    team.admin.run("pin mode warn ENV").ok();
-    team.bob.run(KILL).ok();
-    team.ann.publish(14, 1, "").says(&ended);
-    assert_eq!(team.cart_and_price(), (true, 14));
+    assert!(team.ann.run("get ENV").stderr.contains(&format!("--expect-version {version}\n")));
+    team.ann.publish(13, 1, &format!("--expect-version {version}")).says(&["pin/ended", "entry/cart"]);
+    assert_eq!(team.cart_and_price(), (true, 13));
 }
 
 #[test]
-fn keep_pins_also_keeps_a_switch_that_does_not_bind() {
-    let team = Team::new("pins-keep-any");
-    team.bob.run("flag disable ENV cart").ok();
-    team.ann.publish(11, 1, "--keep-pins").says(&["pin/kept"]);
-    assert_eq!(team.cart_and_price(), (false, 11));
+fn daily_edits_of_a_flag_keep_one_pin_and_give_no_warning() {
+    let team = Team::new("pins-daily");
+    for (operator, price) in [(&team.ann, 11), (&team.bob, 12), (&team.ann, 10), (&team.bob, 13)] {
+        let said =
+            operator.with_file("object set ENV FILE --merge", &json!({"entry/shop": {"price": price}})).ok();
+        assert!(!said.contains("warning"), "{said}");
+    }
+    assert_eq!(team.pins(), ["entry/shop by_hand"]);
+    team.ann.publish(14, 2, "").fails(4, &["pins-daily-bob", "entry/shop"]);
+    team.ann.publish(14, 2, "--keep-pins").says(&["pin/kept", "title 1 → 2"]);
+    assert_eq!(team.served()["shop"], json!({"price": 13, "title": 2}));
+    team.ann.publish(14, 2, "--keep-pins").says(&["unchanged"]);
+    team.ann.publish(13, 3, "").ok();
+    assert_eq!(team.pins(), NO_PINS);
+}
+
+#[test]
+fn edits_past_the_bound_hold_the_whole_document() {
+    let team = Team::new("pins-bound");
+    // The first write exceeds the pins of one write, and the others those of an environment.
+    for (batches, size) in [(1, 501), (3, 400)] {
+        let before = team.served();
+        for batch in 0..batches {
+            let added =
+                (0..size).map(|n| (format!("entry/k{size}-{batch}-{n:03}"), json!(n))).collect::<Value>();
+            team.bob.with_file("object set ENV FILE", &added).ok();
+        }
+        let listed = team.pins();
+        let mut file = team.served();
+        let unpinned =
+            |name: &&String| before.get(name).is_none() && !listed.contains(&format!("entry/{name} by_hand"));
+        let name = file.as_object().unwrap().keys().find(unpinned).unwrap().clone();
+        file[name] = "stale".into();
+        team.ann.with_file("publish ENV FILE", &file).fails(4, &["more flags were edited"]);
+        team.ann.with_file("publish ENV FILE", &team.served()).ok();
+        assert_eq!(team.pins(), NO_PINS);
+    }
 }
 
 #[test]
@@ -82,7 +102,7 @@ fn pin_ends_by_name() {
     let team = Team::new("pins-end");
     team.bob.run(KILL).ok();
     team.ann.run("flag enable ENV cart").ok();
-    assert_eq!(team.pins(), NO_PINS);
+    assert_eq!(team.pins(), ["entry/cart by_hand"]);
 
     team.bob.run(KILL).ok();
     team.ann.run("pin remove ENV shop --reason closed").fails(3, &["shop", "meridian pin list"]);
@@ -96,42 +116,28 @@ fn pin_ends_by_name() {
 }
 
 #[test]
-fn rollback_keeps_a_kill_switch_or_names_it() {
+fn rollback_leaves_a_disabled_flag_off() {
     let team = Team::new("pins-rollback");
     team.ann.publish(11, 1, "").ok();
-    team.bob.run(KILL).ok();
-    team.ann.run("rollback ENV --to 1").says(&["back to 1", "pin/kept", "entry/cart"]);
+    team.bob.run("flag disable ENV cart").ok();
+    team.ann.run("rollback ENV --to 1 --expect-version 3").says(&["back to 1", "pin/kept", "entry/cart"]);
+    team.bob.run("rollback ENV --to 1").says(&["unchanged", "pin/kept"]);
     assert_eq!(team.cart_and_price(), (false, 10));
-    team.bob.run("rollback ENV --to 1").says(&["pin/ended", "entry/cart"]);
+    team.bob.run("rollback ENV --to 1 --over cart").ok();
     assert_eq!(team.cart_and_price(), (true, 10));
-
-    let team = Team::new("pins-rollback-strict");
-    team.admin.run("pin mode strict ENV").ok();
-    team.ann.publish(11, 1, "").ok();
-    team.ann.run("flag disable ENV cart").ok();
-    team.ann.run("rollback ENV --to 1").says(&["pin/kept"]);
-    assert_eq!(team.cart_and_price(), (false, 10));
 }
 
 #[test]
-fn rollback_of_only_a_kill_switch_is_refused_to_a_colleague() {
-    let team = Team::new("pins-only-switch");
-    team.ann.publish(11, 1, "").ok();
-    team.bob.run(KILL).ok();
-    team.ann.run("rollback ENV").fails(4, &["INC-812", "--keep-pins"]);
-    team.ann.run("rollback ENV --keep-pins").ok();
-    assert_eq!(team.cart_and_price(), (false, 10));
-
-    let team = Team::new("pins-seconded");
-    team.ann.run("flag disable ENV cart").ok();
-    team.bob.run(KILL).ok();
-    team.ann.run("rollback ENV").fails(4, &["INC-812"]);
-
-    let team = Team::new("pins-own-switch");
-    team.bob.run(KILL).ok();
-    team.bob.run("rollback ENV").ok();
-    assert_eq!(team.cart_and_price(), (true, 10));
-    assert_eq!(team.pins(), NO_PINS);
+fn rollback_undoes_a_disabling_that_is_the_last_change() {
+    for (project, option, expected) in
+        [("pins-undo", "", (true, 11)), ("pins-undo-keep", " --keep-pins", (false, 10))]
+    {
+        let team = Team::new(project);
+        team.ann.publish(11, 1, "").ok();
+        team.bob.run(KILL).ok();
+        team.ann.run(&format!("rollback ENV{option}")).says(&["INC-812"]);
+        assert_eq!(team.cart_and_price(), expected);
+    }
 }
 
 #[test]
@@ -186,7 +192,7 @@ fn staged_enable_ends_the_pin_only_when_it_is_done() {
 
     team.ann.run("flag enable ENV cart --again").ok();
     team.finish_rollout();
-    assert_eq!(team.pins(), NO_PINS);
+    assert_eq!(team.pins(), ["entry/cart by_hand"]);
 }
 
 #[test]
@@ -223,15 +229,6 @@ fn flag_history_finds_each_flag_of_a_large_change() {
 }
 
 #[test]
-fn pin_mode_for_all_reaches_each_environment() {
-    let cluster = Cluster::start(&["--regions", "solo"]);
-    cluster.environment("shop");
-    cluster.meridian(&["pin", "mode", "warn", "--all"]).ok();
-    cluster.meridian(&["pin", "list"]).says(&["demo/production is in the pin mode warn", "shop/live is in"]);
-    cluster.meridian(&["upgrade", "finish"]).says(&["unchanged", "pins are on"]);
-}
-
-#[test]
 fn doctor_says_that_pins_are_off_below_state_version_4() {
     let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "3")]);
     let empty = cluster.meridian(&["doctor"]);
@@ -262,18 +259,32 @@ fn enable_names_only_the_kill_switch_of_a_colleague() {
 }
 
 #[test]
-fn list_set_names_the_ids_of_a_colleague_that_it_removes() {
-    let team = Team::new("pins-list");
-    let directory = tempfile::tempdir().unwrap();
-    let project = directory.path().join("pins-list");
-    std::fs::create_dir(&project).unwrap();
-    std::fs::write(project.join("live.json"), Team::document(11, 1).to_string()).unwrap();
-    team.ann.run(&format!("apply {}", directory.path().display())).ok();
-    team.ann.with_file("list set ENV blocked FILE", &json!(1)).ok();
-    team.bob.with_file("list add ENV blocked FILE --message INC-812", &json!(2)).ok();
-    team.ann.with_file("list set ENV blocked FILE", &json!(1)).says(&[
-        "pin/ended",
-        "pins-list-bob",
-        "INC-812",
-    ]);
+fn list_set_keeps_the_ids_that_were_changed_by_hand() {
+    for (project, has_source) in [("pins-list", false), ("pins-list-git", true)] {
+        let team = Team::new(project);
+        if has_source {
+            team.write("ENV.json", Team::document(11, 1));
+            team.run("apply DIR").ok();
+        }
+        let list = |command: &str, ids: &[std::ops::Range<u32>]| {
+            team.write(
+                ".ids",
+                ids.iter().cloned().flatten().map(|id| format!("u{id}\n")).collect::<String>(),
+            );
+            team.run(&command.replacen("ENV", "ENV blocked DIR/.ids", 1))
+        };
+        list("list set ENV", &[0..5_000, 9_000..9_001]).ok();
+        list("list set ENV", &[1..5_000, 9_000..9_001]).ok();
+        for added in [[10_000..11_500, 0..1], [11_500..11_600, 0..1], [11_600..13_000, 0..1]] {
+            list("list add ENV --message INC-812", &added).ok();
+        }
+        list("list remove ENV", &[9_000..9_001, 1..2]).ok();
+
+        list("list set ENV", &[0..1, 2..5_000, 10_001..13_000]).fails(4, &["INC-812", "--over list/blocked"]);
+        list("list set ENV", &[0..5_000, 10_000..13_000]).fails(4, &["--keep-pins"]);
+        list("list set ENV --keep-pins", &[0..5_001, 9_000..9_001]).says(&["1 added, 0 removed", "pin/kept"]);
+        list("list set ENV --keep-pins", &[0..5_001, 9_000..9_001]).says(&["0 added, 0 removed, 8000 in"]);
+        list("list set ENV", &[0..1, 3..5_001, 10_000..13_001]).says(&["1 added, 1 removed"]);
+        list("list set ENV", &[0..5_001, 10_001..13_001]).says(&["2 added, 1 removed"]);
+    }
 }

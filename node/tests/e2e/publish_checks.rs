@@ -48,6 +48,7 @@ fn checks_spare_switches_and_allow_more_without_policy() {
     at.run("flag delete ENV k8 k9 k10 k11 --accept removed --reason old").ok();
     at.finish_rollout();
     at.run("rollout use ENV now").ok();
+    at.run("pin remove ENV --all --reason old").ok();
     at.write("ENV.json", entries(4, &json!(null)));
     at.says(PUBLISH, 0, &["published"]);
 }

@@ -224,7 +224,7 @@ fn nested_flag_stays_stopped_and_has_a_history() {
     staged.run(&format!("object set ENV DIR/patch --merge {NOW}")).ok();
     assert_eq!(staged.served(), document(5));
     staged.run(&format!("flag stop ENV features.cart {NOW}")).ok();
-    assert!(publish(&staged, "json", &document(2), NOW).contains("pin/kept"));
+    assert!(publish(&staged, "json", &document(5), NOW).contains("pin/kept"));
     let said = publish(&staged, "json", &json!({"other": 1}), &format!("{NOW} --accept removed"));
     assert!(said.contains("stop/no-flag") && !said.contains("pin/kept"), "{said}");
     assert_eq!(staged.served(), json!({"other": 1}));
@@ -327,7 +327,10 @@ fn copy_keeps_safe_values_and_booleans_and_other_writes_warn() {
     let warning = "removes the meridianSafeValue of entry/cart";
     live.write("patch", json!({"entry/cart": {"meridianSafeValue": null}}));
     live.run("flag set ENV DIR/patch --merge --dry-run").says(&[warning]);
-    assert!(publish(&live, "json", &shop(false, 2), NOW).contains(warning));
+    assert!(
+        publish(&live, "json", &shop(false, 2), &format!("{NOW} --over banner --over cart"))
+            .contains(warning)
+    );
     assert!(!publish(&live, "json", &with_safe_value(3), NOW).contains(warning));
     live.run("rollback ENV").says(&[warning]);
 }

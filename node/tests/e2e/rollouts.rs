@@ -109,7 +109,7 @@ fn wait_follows_rollout_across_switch() {
     let code = case.run("rollout wait ENV --version 2 --until regions --wait-for 1s").code;
     assert_eq!(code, 11, "version 3 lacks the change");
     (0..3).for_each(|_| case.advance());
-    case.publish(3, "").ok();
+    case.publish(3, "--over a").ok();
     let (code, said) = waiting.finish();
     assert_eq!(code, 0, "{said}");
 }
@@ -185,7 +185,7 @@ fn publish_without_policy_hints_on_stderr_only() {
     let case = Case::new(shared(), "unstaged");
     let published = case.publish(2, "");
     assert_has(&published.stderr, "rollout policy set default");
-    assert_eq!(published.ok().lines().count(), 1);
+    assert!(!published.ok().contains("hint"));
     let answer = case.publish(3, "--now --reason INC-1 --wait clients:100% --output json").json();
     assert_eq!((&answer["warnings"], &answer["wait"]["state"]), (&json!([]), &json!("done")));
     assert_has(&case.run("rollout wait ENV").ok(), "live version 3");

@@ -171,3 +171,55 @@ fn publish_takes_the_format_of_its_environment() {
     publish(&at, &flags(1), "").ok();
     at.admin.with_file("publish ENV FILE", &flags(2)).says(&["version 2 (flagd"]);
 }
+
+#[test]
+fn disabled_boolean_gives_false_whatever_its_default() {
+    let gate = json!({
+        "type": "feature_gate", "entity": "feature_gate", "enabled": true, "defaultValue": true, "salt": "s",
+        "idType": "userID", "rules": [],
+    });
+    let statsig = json!({
+        "feature_gates": {"cart": gate}, "dynamic_configs": {}, "layer_configs": {}, "experiment_to_layer": {},
+        "condition_map": {},
+    });
+    let flagd = |variants| json!({"flags": {"cart": {"state": "ENABLED", "variants": variants, "defaultVariant": "on"}}});
+    for (name, format, document) in [
+        ("gate", "statsig", statsig),
+        ("flag", "flagd", flagd(json!({"on": true, "off": false}))),
+        ("only-true", "flagd", flagd(json!({"on": true}))),
+    ] {
+        let at = Fixture::empty(&format!("disabled-{name}"));
+        at.admin.with_file(&format!("publish ENV FILE --format {format}"), &document).ok();
+        let gets = || at.admin.json("flag try ENV cart id=u1")["published"]["value"].take();
+        at.run("flag disable ENV cart").says(&["all users get false"]);
+        assert_eq!(gets(), false, "{name}");
+        for value in ["true", "false"] {
+            at.run(&format!("flag stop ENV cart --value {value}")).ok();
+            at.admin.with_file("publish ENV FILE", &document).fails(4, &["cart off"]);
+            at.admin.with_file("publish ENV FILE --keep-pins", &document).ok();
+            at.run("flag resume ENV cart").ok();
+            assert_eq!(gets(), false, "{name}, after a stop with {value}");
+        }
+        for line in ["enable", "stop", "disable", "resume"] {
+            at.run(&format!("flag {line} ENV cart")).ok();
+        }
+        assert_eq!(gets(), false, "{name}, disabled during a stop");
+        at.admin.with_file("publish ENV FILE", &document).fails(4, &["cart off"]);
+        at.admin.with_file("publish ENV FILE --keep-pins", &document).ok();
+        assert_eq!(gets(), false, "{name}, after a publish");
+        at.run("flag enable ENV cart").ok();
+        assert_eq!((gets(), at.served()), (true.into(), document), "{name}");
+    }
+}
+
+#[test]
+fn plain_json_of_the_same_size_cannot_lose_most_entries() {
+    let at = Fixture::empty("renamed-entries");
+    let entries =
+        |prefix: &str| (0..10).map(|n| (format!("{prefix}{n}"), json!(n))).collect::<serde_json::Value>();
+    at.admin.with_file("publish ENV FILE --format json", &entries("a")).ok();
+    at.admin.with_file("publish ENV FILE", &entries("b")).fails(5, &["10 of 10", "--accept removed"]);
+    let mut typed = entries("a");
+    typed["a1"] = "one".into();
+    at.admin.with_file("publish ENV FILE", &typed).says(&["change/type"]);
+}

@@ -135,7 +135,6 @@ fn apply_skips_the_environments_of_others() {
 fn version_whose_rollout_did_not_finish_is_never_restored_by_a_policy_only_token() {
     let team = Team::staged("unfinished");
     let ci = team.operator("ci --role publisher --project ENV --policy-only");
-    team.admin.run("pin mode warn ENV").ok();
     ci.publish(11, 1, "").ok();
     ci.run("rollback ENV --to 1").ok();
     ci.publish(12, 1, "").ok();

@@ -52,7 +52,7 @@ async fn get_prints_the_document_alone() {
     node.serves(1, vec![b'x'; 5 << 20]);
     let output = exits_with(exit::OK, &node.endpoint, "get shop/live");
     assert_eq!(output.stdout, vec![b'x'; 5 << 20]);
-    assert!(output.stderr.is_empty(), "{}", text(&output.stderr));
+    assert_eq!(text(&output.stderr), "hint: to publish a changed copy, add --expect-version 1\n");
 }
 
 #[tokio::test]
@@ -67,7 +67,7 @@ async fn closed_pipe_exits_with_success() {
         drop(stdout);
         let output = child.wait_with_output().unwrap();
         assert_exit(&output, exit::OK);
-        assert!(output.stderr.is_empty(), "{}", text(&output.stderr));
+        assert!(!text(&output.stderr).contains("error"), "{}", text(&output.stderr));
     }
 }
 

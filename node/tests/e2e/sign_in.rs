@@ -225,9 +225,11 @@ fn pins_know_the_principal_across_sign_ins() {
     let publish = format!("publish demo/live {} --format statsig", file.path().display());
     cluster.meridian(&words("env create demo/live")).ok();
     with_token(&cluster, &token_of("ada"), &publish).ok();
-    with_token(&cluster, &token_of("ada"), "flag disable demo/live cart --now --reason outage").ok();
-    with_token(&cluster, &token_of("bob"), &publish).fails(4, &["ada"]);
-    with_token(&cluster, &token_of("ada"), &publish).ok();
+    for (subject, is_warned) in [("bob", true), ("ada", false)] {
+        with_token(&cluster, &token_of("ada"), "flag disable demo/live cart --now --reason outage").ok();
+        let said = with_token(&cluster, &token_of(subject), "flag enable demo/live cart").ok();
+        assert_eq!(said.contains("pin/ended"), is_warned, "{said}");
+    }
 }
 
 #[test]

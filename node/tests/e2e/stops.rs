@@ -151,7 +151,7 @@ fn deletion_by_null_lifts_a_stop() {
     let team = Team::new("stop-null");
     team.bob.run(STOP).ok();
     team.ann.with_file("flag set ENV FILE", &json!({"entry/cart": null})).says(&["pin/ended"]);
-    assert_eq!((team.served().get("cart"), team.pins().len()), (None, 0));
+    assert_eq!((team.served().get("cart"), team.pins()), (None, vec!["entry/cart by_hand".to_owned()]));
 }
 
 #[test]
@@ -169,19 +169,6 @@ fn retry_is_judged_by_the_document_as_it_was_sent() {
     team.bob.run("flag enable ENV cart").ok();
     assert_eq!(versions(), first);
     team.ann.publish(12, 1, publish).fails(1, &["request id"]);
-}
-
-#[test]
-fn modes_keep_their_released_rules() {
-    let team = Team::new("stop-modes");
-    team.bob.run(STOP).ok();
-    team.admin.run("pin mode strict ENV").ok();
-    team.ann.publish(11, 1, "").fails(4, &["--over entry/cart"]);
-    team.admin.run("pin mode warn ENV").ok();
-    team.ann.publish(11, 1, "").says(&["pin/ended"]);
-    assert_eq!((team.cart_and_price(), team.pins().len()), ((true, 11), 0));
-    let said = team.bob.run(STOP).ok();
-    assert!(said.lines().next().unwrap().contains("stop/unguarded"), "{said}");
 }
 
 #[test]
@@ -432,33 +419,13 @@ fn stop_blocks_no_pipeline_and_git_ends_no_stop() {
 }
 
 #[test]
-fn write_that_switches_on_an_emergency_switch_says_so() {
-    let team = Team::new("stop-reminder");
-    team.bob
-        .with_file(
-            "flag set ENV FILE --merge --now --reason INC-7",
-            &json!({"entry/cart": {"enabled": false}}),
-        )
-        .ok();
-    assert_eq!(team.pins(), NO_PINS);
-    team.ann.publish(11, 1, "").says(&["pin/ended", "INC-7"]);
-
-    team.bob.run("flag disable ENV cart --now --reason INC-8").ok();
-    team.ann.with_file("publish ENV FILE --format json", &team.served()).ok();
-    assert_eq!(team.pins(), NO_PINS, "the last publisher has adopted the switch");
-    team.ann.publish(12, 1, "").says(&["pin/ended", "INC-8"]);
-    assert!(!team.ann.publish(13, 1, "").ok().contains("pin/ended"));
-}
-
-#[test]
 fn corrections_hold_for_all_pins() {
     let team = Team::staged("stop-corrections");
-    team.admin.run("pin mode strict ENV").ok();
     team.ann.run("flag disable ENV cart").ok();
     team.bob.run("rollout abort ENV --reason early").ok();
     let mut off = Team::document(10, 1);
     off["cart"]["enabled"] = false.into();
-    team.ann.with_file("publish ENV FILE --format json --now --reason test", &off).ok();
+    team.ann.with_file("publish ENV FILE --format json --now --reason test --again", &off).ok();
 
     off["shop"]["price"] = 0.into();
     off["build"] = "a2".into();

@@ -85,8 +85,10 @@ fn text_from_git_does_not_undo_a_rollback() {
     at.says("plan DIR", 2, &["+port:  2"]);
     at.run("apply DIR").ok();
 
-    at.cluster.publish(&at.environment, "text", "port: 3", &["--now", "--reason", "test"]).ok();
-    at.run("publish ENV DIR/ENV.text.yaml --format text").says(&["`meridian rollback text-git/live --to 5`"]);
+    at.cluster.publish(&at.environment, "text", "port: 3", &[]).ok();
+    at.run("rollback ENV").ok();
+    let again = at.cluster.publish(&at.environment, "text", "port: 3", &["--again"]);
+    again.says(&["`meridian rollback text-git/live --to 6`"]);
 }
 
 #[test]
@@ -191,12 +193,8 @@ fn apply_keeps_a_rollback_or_an_emergency_change_of_a_text_through_other_edits()
     let adopted = commit(text("The shop", 20, "limit: 5\n"), "").ok();
     assert!(!adopted.contains("warning"), "{adopted}");
 
-    for (title, prepare, options) in
-        [("A shop", "pin list ENV", "--over rest"), ("My shop", "pin mode warn ENV", "")]
-    {
-        publish_now(text("The shop", 30, "limit: 5\n"));
-        at.run(prepare).ok();
-        commit(text(title, 20, "limit: 5\n"), options).ok();
-        assert_eq!(at.run("get ENV").ok(), text(title, 20, "limit: 5\n"));
-    }
+    publish_now(text("The shop", 30, "limit: 5\n"));
+    commit(text("A shop", 40, "limit: 5\n"), "").fails(4, &["INC-1"]);
+    commit(text("A shop", 20, "limit: 5\n"), "--over rest").ok();
+    assert_eq!(at.run("get ENV").ok(), text("A shop", 20, "limit: 5\n"));
 }

@@ -82,31 +82,6 @@ fn finish_before_the_roll_warns_and_keeps_its_exit_code() {
     assert_eq!(run(&cluster, "upgrade finish").stderr, "");
 }
 
-#[test]
-fn status_notes_an_earlier_stop_until_it_is_repeated() {
-    const NOTE: &str = "note: a publish can turn on a disabled flag of shop/live";
-    let flag = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
-    for (format, document, options) in [
-        ("json", json!({"cart": {"enabled": true}}), " --now --reason INC-1"),
-        ("flagd", json!({"flags": {"cart": flag}}), ""),
-    ] {
-        let mut cluster = before_stops(format, &document);
-        run(&cluster, &format!("flag stop shop/live cart{options}")).ok();
-        roll(&mut cluster);
-        let before = run(&cluster, "status --wait healthy --check").says(&[NOTE]);
-        run(&cluster, advised(&before, "upgrade finish")).ok();
-
-        let after = run(&cluster, "status --check").says(&[NOTE]);
-        assert!(!after.contains("upgrade finish"), "{after}");
-        run(&cluster, advised(&after, "flag stop")).ok();
-        let repeated = run(&cluster, "status").says(&["note: shop/live has a stop"]);
-        assert!(!repeated.contains("can undo"), "{repeated}");
-
-        run(&cluster, "pin mode warn shop/live").ok();
-        run(&cluster, "status").says(&["a write can undo it in the pin mode warn"]);
-    }
-}
-
 /// Gives a snapshot or a backup the state version 99, and contents that this program cannot read.
 fn make_newer(path: &Path) {
     let mut bytes = fs::read(path).unwrap();

@@ -73,7 +73,8 @@ fn apply_makes_cluster_match_directory() {
     // Applying a directory plans against the current state.
     let shown = run(&["plan", directory]);
     assert!(shown.stdout.contains("+    \"enabled\": false"), "{}", shown.stdout);
-    assert!(run(&["apply", directory]).ok().contains("published shop/production version 3"));
+    run(&["apply", directory]).fails(4, &["oops", "--over entry/checkout --over rest"]);
+    run(&["apply", directory, "--over", "checkout,rest"]).says(&["published shop/production version 3"]);
 
     // An invalid document is refused with its file name.
     write(r#"{"checkout": "#);

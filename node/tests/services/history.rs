@@ -164,11 +164,11 @@ async fn history_and_list_compare_a_release_without_a_record_once() {
 }
 
 #[tokio::test]
-async fn small_publish_indexes_nothing_unless_its_checks_do() {
+async fn small_publish_keeps_no_index_and_records_nothing() {
     let node = Node::serving(r#"{"rest":1,"price":10}"#).await;
     node.publish(Format::Json, r#"{"rest":2,"price":10}"#).await;
     assert_eq!(indexed(&node), 0);
-    node.publish(Format::Json, &json!({"rest": 2, "price": 10, "title": "long ".repeat(20)}).to_string())
+    node.publish(Format::Json, &json!({"rest": 2, "price": 10, "title": "long ".repeat(2_000)}).to_string())
         .await;
     assert_eq!(recorded(&node), [None, None, Some(1)]);
     assert_eq!(history(&node, "entry/rest").await.iter().map(line).collect::<Vec<_>>(), ["2 set", "1 added"]);

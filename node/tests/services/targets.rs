@@ -289,7 +289,12 @@ async fn change_reports_pulled_objects_empty_targets_and_reached_keys() {
     let reached = node.admin().change_objects(operator(request)).await.unwrap().into_inner().targets;
     assert_eq!(reached, ["web", ""].map(|name| Reached { name: name.into(), keys: 1 }));
 
-    assert_eq!(warned(project(0, 0).replace("[\"web\"]", "[]")).await, ["target/empty"]);
+    let untargeted = project(0, 0).replace("[\"web\"]", "[]");
+    node.admin()
+        .rollback(operator(RollbackRequest { project: shop(), environment: live(), ..Default::default() }))
+        .await
+        .unwrap();
+    assert_eq!(warned(untargeted).await, ["target/empty"]);
     let empty: Value = serde_json::from_slice(&node.read(WEB).await.unwrap().document).unwrap();
     assert_eq!(empty["feature_gates"], json!({}));
     assert_eq!(

@@ -160,7 +160,10 @@ async fn calls_of_admin_v2_enforce_role_and_scope() {
             admin.list_environments(bearing(list.clone(), &token)).await.map(drop),
             node.write(&token, request(document(ON), |_| {})).await.map(drop),
             admin.amend(bearing(amend(amend_request::Amendment::ResumeQueue(true)), &token)).await.map(drop),
-            admin.amend(bearing(amend(amend_request::Amendment::SetPinMode(1)), &token)).await.map(drop),
+            admin
+                .amend(bearing(amend(amend_request::Amendment::SetLargeDocuments(true)), &token))
+                .await
+                .map(drop),
             admin
                 .amend(bearing(amend(amend_request::Amendment::SetLargeDocuments(true)), &token))
                 .await
@@ -228,8 +231,13 @@ async fn bounds_and_documents_without_an_index_never_stop_a_rollback() {
         (rules(&answer), node.environment().await.pin_count as usize),
         (vec!["pin/full"], MAX_NEW_PINS)
     );
-    let huge = node.write(OPERATOR, request(document(&entries(MAX_OBJECTS + 1, 3)), |_| {})).await.unwrap();
-    assert!(rules(&huge).contains(&"pin/unchecked"), "{huge:?}");
+    let huge = |again| request(document(&entries(MAX_OBJECTS + 1, 3)), |options| options.again = again);
+    assert_refused(
+        &node.write(OPERATOR, huge(false)).await.unwrap_err(),
+        Code::FailedPrecondition,
+        "rolled entry/k0",
+    );
+    node.write(OPERATOR, huge(true)).await.unwrap();
     let answer = node.write(OPERATOR, request(rollback(), |_| {})).await.unwrap();
     assert_eq!((rules(&answer), answer.release.as_ref().unwrap().rollback_of), (vec!["pin/unchecked"], 3));
     node.stop().await;

@@ -34,7 +34,7 @@ pub(crate) use collector::{Behavior, Collector, Span, texts};
 pub(crate) use command::{CommandOutput, meridian, meridian_with};
 pub(crate) use cut::Cut;
 pub(crate) use documents::{file, gates, without_time};
-pub(crate) use fixture::Fixture;
+pub(crate) use fixture::{Fixture, Operator};
 pub(crate) use grpc::{admin, bearer, channel, statsig};
 pub(crate) use manual_cluster::{ManualCluster, Node};
 pub(crate) use process::{Process, command, is_alive, signal};

@@ -183,7 +183,7 @@ pub struct Options {
     /// The ids or names of the objects and lists whose pins the write may undo.
     #[prost(string, repeated, tag = "11")]
     pub over: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Leaves each pinned switch or object as it is, instead of a refusal. For a document or a rollback.
+    /// Leaves what is pinned as it is, instead of a refusal. For a document, a rollback, or a list with `replace` or `expect_checksum`.
     #[prost(bool, tag = "12")]
     pub keep_pins: bool,
     #[prost(enumeration = "Mode", tag = "13")]
@@ -196,6 +196,9 @@ pub struct Options {
     /// An older node ignores this, so it leaves `needs` as it is.
     #[prost(bool, tag = "15")]
     pub automatic: bool,
+    /// Fills `WriteResponse.descriptions` for a document. An older node ignores this, so it leaves `needs` as it is.
+    #[prost(bool, tag = "16")]
+    pub with_descriptions: bool,
     /// Makes a document or a list the write of a mirror. It then takes only `message`, and a document needs `expect_version`.
     #[prost(message, optional, tag = "20")]
     pub mirror: ::core::option::Option<MirrorOptions>,
@@ -387,8 +390,9 @@ pub struct WriteResponse {
     /// With EFFECT_UNCHANGED: why the leader has ignored an abort with `unless_retreat`.
     #[prost(string, tag = "23")]
     pub ignored: ::prost::alloc::string::String,
-    /// For a rollback, and in MODE_DRY_RUN of a document that replaces another: as in `Consequence` for the first 20 changed
-    /// objects, then a count. For a reconciliation, the same for the first 1,000 objects in which the source still differs.
+    /// For a rollback, and for a document in MODE_DRY_RUN or `with_descriptions`: as in `Consequence` for the first 20 changed
+    /// objects, beginning with the deleted ones, then a count.
+    /// For a reconciliation, the same for the first 1,000 objects in which the source still differs.
     #[prost(string, repeated, tag = "24")]
     pub descriptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// ORIGIN_APPLY or ORIGIN_MIRROR if the environment follows the files of such a source.
@@ -536,6 +540,7 @@ pub struct HistoryRequest {
     #[prost(uint64, tag = "6")]
     pub before_version: u64,
     /// With `object`: fills `before` and `after`, which takes a comparison for each entry.
+    /// `descriptions` hold the values of a config only if this is set.
     #[prost(bool, tag = "7")]
     pub with_words: bool,
     /// Fills `descriptions`. A node that lacks the versions below `before_version` then catches up first.
@@ -880,8 +885,8 @@ pub struct ListEnvironmentsResponse {
     /// Below 4 the cluster keeps no origins, pins or queues.
     #[prost(uint32, tag = "1")]
     pub state_version: u32,
-    /// For a project, only those that have a source, a pin mode, pins, a queue or a setting. For the whole cluster,
-    /// only those that have a pin mode, or ever had a pin or a queued change.
+    /// For a project, only those that have a source, pins, a queue or a setting. For the whole cluster,
+    /// only those that ever had a pin or a queued change.
     #[prost(message, repeated, tag = "2")]
     pub environments: ::prost::alloc::vec::Vec<Environment>,
 }
@@ -895,8 +900,6 @@ pub struct Environment {
     /// The origin whose files the environment follows. Unspecified: none.
     #[prost(enumeration = "Origin", tag = "3")]
     pub source: i32,
-    #[prost(enumeration = "PinMode", tag = "4")]
-    pub pin_mode: i32,
     #[prost(uint32, tag = "5")]
     pub pin_count: u32,
     #[prost(uint32, tag = "6")]
@@ -969,7 +972,7 @@ pub struct AmendRequest {
     /// A name that is not pinned or queued is refused as `unknown-object`.
     #[prost(
         oneof = "amend_request::Amendment",
-        tags = "10, 11, 12, 13, 25, 32, 33, 34, 35, 36"
+        tags = "10, 12, 13, 25, 32, 33, 34, 35, 36"
     )]
     pub amendment: ::core::option::Option<amend_request::Amendment>,
 }
@@ -981,9 +984,6 @@ pub mod amend_request {
     pub enum Amendment {
         #[prost(message, tag = "10")]
         RemovePins(super::Selection),
-        /// Needs an admin.
-        #[prost(enumeration = "super::PinMode", tag = "11")]
-        SetPinMode(i32),
         /// Drops each queued change that has one of the objects.
         #[prost(message, tag = "12")]
         RemoveQueued(super::Selection),
@@ -2162,40 +2162,6 @@ impl PinEffect {
             "PIN_EFFECT_KEPT" => Some(Self::Kept),
             "PIN_EFFECT_UNDONE" => Some(Self::Undone),
             "PIN_EFFECT_ADOPTED" => Some(Self::Adopted),
-            _ => None,
-        }
-    }
-}
-/// What a pin does to a publish or a rollback.
-#[non_exhaustive]
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
-#[repr(i32)]
-pub enum PinMode {
-    /// It stops one that undoes an emergency change of another operator, and warns about others.
-    Unspecified = 0,
-    /// It stops each one.
-    Strict = 1,
-    /// It only warns.
-    Warn = 2,
-}
-impl PinMode {
-    /// String value of the enum field names used in the ProtoBuf definition.
-    ///
-    /// The values are not transformed in any way and thus are considered stable
-    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
-    pub fn as_str_name(&self) -> &'static str {
-        match self {
-            Self::Unspecified => "PIN_MODE_UNSPECIFIED",
-            Self::Strict => "PIN_MODE_STRICT",
-            Self::Warn => "PIN_MODE_WARN",
-        }
-    }
-    /// Creates an enum from field names used in the ProtoBuf definition.
-    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
-        match value {
-            "PIN_MODE_UNSPECIFIED" => Some(Self::Unspecified),
-            "PIN_MODE_STRICT" => Some(Self::Strict),
-            "PIN_MODE_WARN" => Some(Self::Warn),
             _ => None,
         }
     }

@@ -175,9 +175,12 @@ pub struct ChangedId {
 }
 
 impl ChangedIds {
+    /// Deleted objects come first, so that no summary hides them.
     pub fn new(compared_with: Version, all: &[ChangedId]) -> Self {
+        let is_deleted = |changed: &&ChangedId| changed.edit == ObjectEdit::Deleted;
+        let ordered = all.iter().filter(is_deleted).chain(all.iter().filter(|it| !is_deleted(it)));
         let mut bytes = 0;
-        let first = all.iter().take(MAX_CHANGED_IDS).take_while(|changed| {
+        let first = ordered.take(MAX_CHANGED_IDS).take_while(|changed| {
             bytes += changed.id.len();
             bytes <= MAX_CHANGED_IDS_BYTES
         });

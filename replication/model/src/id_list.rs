@@ -89,6 +89,12 @@ pub struct IdListChange {
     pub message: String,
 }
 
+impl IdListChange {
+    pub fn is_empty(&self) -> bool {
+        !self.replace && self.added.0.is_empty() && self.removed.0.is_empty()
+    }
+}
+
 /// Packed hashes in strictly ascending order. Cheap to clone.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct IdHashes(pub(crate) Bytes);
@@ -98,6 +104,10 @@ impl IdHashes {
         let hashes = Self(packed);
         let is_valid = hashes.0.len().is_multiple_of(HASH_BYTES) && hashes.iter().is_sorted_by(|a, b| a < b);
         if is_valid { Ok(hashes) } else { Err(IdListError::Hashes) }
+    }
+
+    pub fn of(hashes: &BTreeSet<IdHash>) -> Self {
+        Self(hashes.iter().flat_map(|hash| entry(ADD, *hash).into_iter().skip(1)).collect())
     }
 
     pub fn without(&self, others: &BTreeSet<IdHash>) -> Self {

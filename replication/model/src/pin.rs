@@ -1,4 +1,4 @@
-//! Pins. A pin says that a value was taken away on purpose, so that it does not return unnoticed (ADR 0028).
+//! Pins. A pin records a change that was made outside the files, so that no file undoes it (ADR 0028).
 //!
 //! The leader judges each write by the rules in `node/flags`. The log only stores the pins.
 
@@ -8,13 +8,16 @@ use std::sync::Arc;
 
 use meridian_proto::documents::{Id, Type};
 
-use crate::bounds::{MAX_PINNED_IDS, MAX_PINS};
+use crate::bounds::MAX_PINS;
 use crate::facts::Origin;
 use crate::id_list::{HASH_BYTES, IdHash};
 use crate::ids::{Digest, Version};
 use crate::mirror::Mirror;
 use crate::published::{Published, Since, Timeline};
 use crate::shown::Shown;
+
+/// The id of the pin that holds the whole document, because more was edited than the bound has pins for.
+pub const ALL: &str = "all";
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Pin {
@@ -31,15 +34,15 @@ pub struct Pin {
     pub principal: String,
     pub reason: String,
     pub time_ms: u64,
-    /// [`Pinning::last_publisher`] when the pin was made.
+    /// [`Pinning::last_publisher`] when the pin was made. No rule reads it.
     pub last_publisher: Option<String>,
     /// The rollout that ends the pin when it is done.
     pub ends_with: Option<Version>,
     /// A mirror had switched the object off before, so the pin gives no right to switch it on. A stop follows its mirror.
     pub was_off_at_source: bool,
-    /// Set for a stop, from state version 5 on. In the mode `warn` it has the rules of any [`Cause::Off`].
+    /// Set for a stop, from state version 5 on.
     pub stop: Option<StopValue>,
-    /// It only warns the write that switches its object on, and no list shows it. From state version 5 on.
+    /// Releases up to 0.6.0 made such pins for a warning. No rule reads them, and no list shows them.
     pub is_reminder: bool,
 }
 
@@ -58,11 +61,11 @@ pub struct StopValue {
 /// The numbers are stored.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cause {
-    /// A kill switch.
+    /// A stop or a disabling.
     Off = 0,
     /// A rollback, an abort or a revert.
     TakenBack = 1,
-    /// Another change beside a source.
+    /// Any other edit, or a publish beside a source.
     ByHand = 2,
 }
 
@@ -113,16 +116,15 @@ pub struct Pinning {
     pub counter: u64,
     /// The origin whose files the environment follows.
     pub source: Option<Origin>,
+    /// No rule reads this field or the next. The log keeps them, because they are hashed state.
     pub mode: PinMode,
-    /// The principal of the last whole publish. Its files stand in for a source.
     pub last_publisher: Option<String>,
     pub mirror: Option<Mirror>,
 }
 
-/// What a pin does to a publish or a rollback. The numbers are stored.
+/// A setting of the releases up to 0.6.0. The numbers are stored.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum PinMode {
-    /// It stops one that undoes an emergency change of another operator, and warns about others.
     #[default]
     Default = 0,
     Strict = 1,
@@ -162,9 +164,25 @@ impl Pin {
         matches!(self.pinned, Pinned::Ids { .. } | Pinned::WholeList)
     }
 
+    pub fn holds_all(&self) -> bool {
+        &*self.id == ALL
+    }
+
+    /// Empty for a list.
+    pub fn fields(&self) -> &[Field] {
+        match &self.pinned {
+            Pinned::Object { fields, .. } => fields,
+            Pinned::Ids { .. } | Pinned::WholeList => &[],
+        }
+    }
+
     /// Whether an operator has stopped the flag, in any state version.
     pub fn is_of_stop(&self) -> bool {
         self.stop.is_some() || self.is_in_rules()
+    }
+
+    pub fn is_disabling(&self) -> bool {
+        self.cause == Cause::Off && !self.is_of_stop()
     }
 
     /// How a release has the flag of a stop. `None` if that release is older than the stop, or than state version 6.
@@ -174,8 +192,7 @@ impl Pin {
 
     /// Whether it pins a stop for which the object's switch is not enough.
     pub fn is_in_rules(&self) -> bool {
-        self.cause == Cause::Off
-            && matches!(&self.pinned, Pinned::Object { fields, .. } if !fields.is_empty())
+        self.cause == Cause::Off && !self.fields().is_empty()
     }
 
     /// Whether the switch of the object is among what is pinned.
@@ -252,6 +269,9 @@ impl fmt::Display for Pin {
         let id = Shown(&self.id);
         match (self.cause, self.origin) {
             _ if self.is_of_list() => write!(f, "{by} changed {id} by hand")?,
+            _ if self.holds_all() => {
+                return write!(f, "more flags were edited up to version {version} than pins can name");
+            }
             _ if self.is_of_stop() => write!(f, "{by} stopped {id} in version {version}")?,
             (Cause::Off, _) => write!(f, "{by} switched {id} off in version {version}")?,
             (Cause::ByHand, _) => write!(f, "{by} changed {id} by hand in version {version}")?,
@@ -266,23 +286,25 @@ impl fmt::Display for Pin {
 }
 
 impl Pinned {
-    /// Too many ids count as the whole list.
-    pub(crate) fn ids(added: BTreeSet<IdHash>, removed: BTreeSet<IdHash>) -> Self {
-        if added.len() + removed.len() > MAX_PINNED_IDS {
-            Self::WholeList
-        } else {
-            Self::Ids { added, removed }
+    pub(crate) fn id_count(&self) -> usize {
+        match self {
+            Self::Ids { added, removed } => added.len() + removed.len(),
+            Self::Object { .. } | Self::WholeList => 0,
         }
     }
 
-    /// Two changes of a list in a row.
-    pub(crate) fn then(&self, later: &Self) -> Self {
+    /// Two changes of a list in a row. More than `max_ids` count as the whole list.
+    pub fn then(&self, later: &Self, max_ids: usize) -> Self {
         let (Self::Ids { added, removed }, Self::Ids { added: added_later, removed: removed_later }) =
             (self, later)
         else {
             return Self::WholeList;
         };
-        Self::ids(&(added - removed_later) | added_later, &(removed - added_later) | removed_later)
+        let both = Self::Ids {
+            added: &(added - removed_later) | added_later,
+            removed: &(removed - added_later) | removed_later,
+        };
+        if both.id_count() > max_ids { Self::WholeList } else { both }
     }
 }
 

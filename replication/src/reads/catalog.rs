@@ -145,7 +145,7 @@ impl View {
     /// Returns the release that clients from `home` get, while a rollout has reached only one of their region and this one.
     pub fn of_other_region(&self, at: &EnvironmentRef, home: &Name) -> Option<&Arc<Served>> {
         let others = self.other_regions.get(at).filter(|others| others.regions.contains(home))?;
-        (!planted("visitors-get-new-version")).then_some(&others.served)
+        Some(&others.served)
     }
 
     /// Returns the keys of the rows that edges receive and that differ between the views.

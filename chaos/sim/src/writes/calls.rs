@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 use super::operators::OPERATORS;
 use super::words::{
-    Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, Mode, OBJECTS, PIPELINE, PRICE, Pace, SWITCH,
-    Seen, Ticket, Values, What, Write,
+    Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, OBJECTS, PIPELINE, PRICE, Pace, SWITCH, Seen,
+    Ticket, Values, What, Write,
 };
 use crate::nodes::{ADMIN, TOKEN, address, endpoint};
 use crate::plan::Plan;
@@ -193,9 +193,6 @@ impl Calls {
                 let stops = stops.map(|finding| object(&finding.path)).collect::<Result<_>>()?;
                 return Ok(Answer::Refused { reason, stops });
             }
-            Err(Error::PermissionDenied { .. }) if write.by == PIPELINE => {
-                return Ok(Answer::Refused { reason: "policy-only".to_owned(), stops: Vec::new() });
-            }
             Err(Error::NotFound { reason, .. }) => return Ok(Answer::Refused { reason, stops: Vec::new() }),
             Err(error) => return Err(error).with_context(|| format!("`{write}` failed")),
         };
@@ -216,8 +213,6 @@ impl Calls {
             done.kept.push(object(&warning.path)?);
         }
         done.is_held = response.hold.is_some();
-        let ended = response.warnings.into_iter().filter(|warning| warning.rule == "pin/ended");
-        done.ended = ended.map(|warning| warning.message).collect();
         Ok(Answer::Done(done))
     }
 
@@ -382,15 +377,6 @@ impl Calls {
         self.amend(Amendment::RemovePins(selection)).await
     }
 
-    pub(super) async fn set_mode(&self, mode: Mode) -> Result<()> {
-        let mode = match mode {
-            Mode::Default => v2::PinMode::Unspecified,
-            Mode::Strict => v2::PinMode::Strict,
-            Mode::Warn => v2::PinMode::Warn,
-        };
-        self.amend(Amendment::SetPinMode(mode.into())).await
-    }
-
     pub(super) async fn set_mirror(&self, before: Mirror, after: Mirror) -> Result<()> {
         self.amend(match (before, after) {
             (_, Mirror::Absent) => Amendment::RemoveMirror(true),
@@ -408,6 +394,10 @@ impl Calls {
     /// The ids of the flags that the cluster lists as stopped.
     pub(super) async fn stopped(&self) -> Result<Vec<String>> {
         Ok(self.pins().await?.into_iter().filter(|pin| !pin.gives.is_empty()).map(|pin| pin.id).collect())
+    }
+
+    pub(super) async fn is_disabled(&self, id: &str) -> Result<bool> {
+        Ok(self.pins().await?.iter().any(|pin| pin.id == id && pin.cause() == v2::Cause::Off))
     }
 
     /// Turns the request of an `apply` into that of the mirror, which sends only the differences of a list.

@@ -112,12 +112,8 @@ impl Driver {
                 self.calls.resume_queue().await
             }
             Step::RemovePins(object) => {
-                self.change(|model| model.pins.retain(|pin| pin.object != object));
+                self.change(|model| model.protections.forget(object));
                 self.calls.remove_pins(object).await
-            }
-            Step::SetMode(mode) => {
-                self.change(|model| model.mode = mode);
-                self.calls.set_mode(mode).await
             }
             Step::SetMirror(mirror) => {
                 self.calls.set_mirror(self.model().mirror, mirror).await?;
@@ -246,7 +242,6 @@ impl Driver {
             Answer::Refused { reason, .. } if reason == "mirrored" => self.count("refused for the mirror"),
             Answer::Done(done) if done.is_held => self.count("switched by the mirror"),
             Answer::Done(done) if !done.kept.is_empty() => self.count("kept"),
-            Answer::Done(done) if !done.ended.is_empty() => self.count("warned"),
             _ => {}
         }
         Ok(Sent { write, request_id, answer })

@@ -120,12 +120,17 @@ pub(super) fn find(format: Format, document: &[u8], name: &str) -> Value {
     }
 }
 
-pub(super) fn switched_off(mut flag: Value) -> Value {
+/// `None` where a disabled flag needs more than its switch to give false.
+pub(super) fn disabled(format: Format, mut flag: Value) -> Option<Value> {
     match &mut flag {
-        Value::Bool(is_on) => *is_on = false,
-        Value::Object(members) if members.contains_key("state") => members["state"] = "DISABLED".into(),
+        Value::Object(members)
+            if format == Format::Flagd || members.get("defaultValue") == Some(&true.into()) =>
+        {
+            return None;
+        }
         Value::Object(members) => members["enabled"] = false.into(),
+        Value::Bool(is_on) => *is_on = false,
         _ => {}
     }
-    flag
+    Some(flag)
 }

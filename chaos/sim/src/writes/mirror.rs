@@ -42,19 +42,17 @@ impl Model {
             Answer::Done(done) if done.is_held && done.rollback_of > 0 && off.is_empty() => {
                 let is_taken_back = |field: &Field| {
                     part(sent, field.object) == part(&self.settled, field.object)
-                        || read.pins.iter().any(|pin| pin.object == field.object && pin.returns_in(sent))
+                        || read.pinned.contains(field.object)
                 };
                 let carried = differences(&self.settled, &self.newest());
                 ensure!(carried.iter().any(is_taken_back), "`{write}` aborts, and takes nothing back");
                 self.cut_rollout();
                 self.release(done.version, self.settled.clone(), false);
-                self.last_release = Some((write.by, done.version));
                 return Ok(());
             }
             Answer::Done(done) if done.is_held => {
                 ensure!(!off.is_empty(), "`{write}` is held, and releases something other than switches");
                 self.switch_off(&off, done.version);
-                self.last_release = Some((write.by, done.version));
                 return Ok(());
             }
             _ if !off.is_empty() => bail!("{off:?} is off at the source, and does not go off at once"),
@@ -62,14 +60,14 @@ impl Model {
                 let has_cause = self.stage.is_some()
                     || self.history.len() >= BUSY_RELEASES
                     // The value that it would keep is pinned too.
-                    || read.pins.iter().any(|pin| pin.object != LIST && pin.returns_in(&self.settled));
+                    || read.pinned.iter().any(|object| *object != LIST);
                 ensure!(has_cause, "`{write}` waits without a cause");
                 return Ok(());
             }
             _ => self.write_as_any(write, answer, read)?,
         }
         for field in differences(sent, &self.newest()) {
-            let is_pinned = read.pins.iter().any(|pin| pin.object == field.object && pin.returns_in(sent));
+            let is_pinned = read.pinned.contains(field.object);
             ensure!(is_pinned, "{field:?} differs from the source, and has no pin");
         }
         Ok(())
@@ -83,11 +81,8 @@ impl Model {
             return Ok(());
         }
         for field in switched_on(&self.newest(), result) {
-            let mut taken = self.pins.iter().chain(&read.pins).flat_map(|pin| &pin.taken);
-            ensure!(
-                taken.any(|(taken, _)| *taken == field),
-                "`{write}` sets {field:?}, which the source has off"
-            );
+            let is_pinned = self.pinned.contains(field.object) || read.pinned.contains(field.object);
+            ensure!(is_pinned, "`{write}` sets {field:?}, which the source has off");
         }
         Ok(())
     }
@@ -110,12 +105,7 @@ impl Model {
         let [settled, newest] = served
             .each_ref()
             .map(|old| off.iter().fold(old.clone(), |document, field| with(&document, *field, 0)));
-        self.pins.retain(|pin| {
-            !served
-                .iter()
-                .zip([&settled, &newest])
-                .any(|(old, new)| pin.returns_in(new) && !pin.returns_in(old))
-        });
+        off.iter().for_each(|field| self.protections.forget_incident(field.object));
         self.queue.retain(|queued| off.iter().all(|field| field.object != queued.field.object));
         if self.stage.is_some() {
             self.carried.push(self.newest());
@@ -128,15 +118,13 @@ impl Model {
     /// The ids that were changed by hand stay as they are, until the source agrees with all of them.
     fn follow_list(&mut self, sent: &Values) {
         let own = std::mem::replace(&mut self.list, sent.clone());
-        let taken = self.pins.iter().filter(|pin| pin.object == LIST).flat_map(|pin| &pin.taken);
-        // A change by hand can undo a pinned one while the environment has no source. The pin does not follow that.
-        let returning = taken.filter(|(id, was)| sent.get(id) == was.as_ref() && own.get(id) != was.as_ref());
-        for (id, _) in returning {
+        for id in &self.protections.ids {
             self.list.remove(id);
             self.list.extend(own.get_key_value(id));
         }
-        let agrees = self.list == *sent;
-        self.pins.retain(|pin| pin.object != LIST || !agrees);
+        if self.list == *sent {
+            self.protections.forget(LIST);
+        }
     }
 }
 

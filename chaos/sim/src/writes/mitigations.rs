@@ -318,6 +318,10 @@ impl Run {
         let mut options = options_with(pace);
         options.reason = "simulated".into();
         options.again = true;
+        if matches!(what, What::Document(_)) {
+            // The operator knows of all edits, so their pins refuse no document.
+            options.based_on = u64::MAX;
+        }
         self.send(OPERATORS[0], what, options).await?;
         self.look().await
     }

@@ -3,10 +3,9 @@
 use meridian_chaos::random::Random;
 
 use super::model::Model;
-use super::pins::Pin;
 use super::words::{
-    Cause, Field, IDS, LIST, MIRROR, Mirror, Mode, OBJECTS, Options, PIPELINE, PRICE, Pace, STAGES, SWITCH,
-    Values, What, Write, differences,
+    Cause, Field, IDS, LIST, MIRROR, Mirror, OBJECTS, Options, PIPELINE, PRICE, Pace, STAGES, SWITCH, Values,
+    What, Write, differences,
 };
 
 pub(super) const OPERATORS: [&str; 2] = ["alice", "bruno"];
@@ -40,7 +39,6 @@ pub(super) enum Step {
     Reject,
     ResumeQueue,
     RemovePins(&'static str),
-    SetMode(Mode),
     SetMirror(Mirror),
     Backup,
     Restore,
@@ -118,14 +116,7 @@ impl Operators {
                 Step::LoseLeader { write: self.write(one, model), gap_ms, is_crash: self.random.one_in(2) }
             }
             57..60 => Step::Repeat { back: self.random.below(6) },
-            60..63 => Step::SetMode(self.pick(&[
-                Mode::Default,
-                Mode::Default,
-                Mode::Strict,
-                Mode::Strict,
-                Mode::Warn,
-            ])),
-            63 if !model.pins.is_empty() => Step::RemovePins(self.pinned(model)),
+            62..64 if !model.pins.is_empty() => Step::RemovePins(self.pinned(model)),
             64..66 => Step::Backup,
             66 => Step::Restore,
             67..77 if is_running => Step::Write(self.old_checkout(one, model)),
@@ -223,9 +214,12 @@ impl Operators {
     /// first, because the node then has two values to keep.
     fn old_checkout(&mut self, operator: usize, model: &Model) -> Write {
         let changed = differences(&model.settled, &model.newest());
-        let is_changed = |pin: &&Pin| changed.iter().any(|field| field.object == pin.object);
-        let pin = model.pins.iter().max_by_key(|pin| (is_changed(pin), pin.maker.cause == Cause::TakenBack));
-        let before = pin.and_then(|pin| model.history.range(..pin.maker.version).next_back());
+        let is_changed = |object| changed.iter().any(|field| field.object == object);
+        let pin = model
+            .pins
+            .iter()
+            .max_by_key(|(object, cause, _)| (is_changed(*object), *cause == Cause::TakenBack));
+        let before = pin.and_then(|(.., version)| model.history.range(..version).next_back());
         let Some((_, document)) = before else { return self.publish(operator, model) };
         let is_source = self.steps_without_source == 0;
         Write {
@@ -308,7 +302,7 @@ impl Operators {
 
     /// A pinned object, or any if none is pinned.
     fn pinned(&mut self, model: &Model) -> &'static str {
-        let pinned: Vec<_> = model.pins.iter().map(|pin| pin.object).collect();
+        let pinned: Vec<_> = model.pins.iter().map(|(object, ..)| *object).collect();
         self.pick(if pinned.is_empty() { &OBJECTS } else { &pinned })
     }
 

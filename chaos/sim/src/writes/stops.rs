@@ -387,7 +387,7 @@ impl Run {
                     unstopped.change(is_now, |_| then.clone());
                 }
                 What::Disable(named) if named == flag => {
-                    unstopped.change(is_now, |form| form.clone().map(flags::switched_off));
+                    unstopped.change(is_now, |form| flags::disabled(self.format, form.clone()?));
                 }
                 What::Enable(named) | What::Delete(named) if named == flag => {
                     unstopped.change(is_now, |_| None)
@@ -466,8 +466,13 @@ impl Run {
             {
                 self.journal.borrow_mut().count("checks of resumes");
                 let found = flags::find(self.format, &newest.document, flag.name);
+                // A flag that an operator has disabled gives false, whichever form of off was published.
+                let is_disabled = self.calls.is_disabled(&flags::id(self.format, flag.name)).await?
+                    && flags::evaluate(self.format, &newest.document, flag.name)?
+                        .iter()
+                        .all(|it| *it == Some(false));
                 ensure!(
-                    found == *expected,
+                    found == *expected || is_disabled,
                     "{} is resumed as {found}, and without its stop would be {expected}",
                     flag.name
                 );
@@ -523,6 +528,8 @@ impl Run {
             What::Set(flag, json) => change(flag, object_change::Change::Put(json.clone().into())),
             What::AsInVersion(flag, version) => change(flag, object_change::Change::AsInVersion(*version)),
             What::Publish { document: content, is_source, over } => {
+                // The files are random, so they would mostly be refused for edits.
+                options.based_on = self.version;
                 options.over = over.iter().map(|flag| flag.name.to_owned()).collect();
                 options.set_origin(if *is_source { v2::Origin::Apply } else { v2::Origin::Unspecified });
                 document(content)

@@ -78,14 +78,6 @@ pub(super) struct Options {
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Mode {
-    #[default]
-    Default,
-    Strict,
-    Warn,
-}
-
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Mirror {
     #[default]
     Absent,
@@ -126,8 +118,6 @@ pub(super) struct Done {
     pub(super) rollback_of: u64,
     /// The objects of which the answer says that they were kept.
     pub(super) kept: Vec<&'static str>,
-    /// The messages of the warnings `pin/ended`.
-    pub(super) ended: Vec<String>,
     /// The cluster has taken only the switches of a mirror's document.
     pub(super) is_held: bool,
 }
@@ -160,6 +150,12 @@ impl Write {
 
     pub(super) fn is_mirror(&self) -> bool {
         self.by == MIRROR
+    }
+
+    /// Whether a file may undo all that is pinned of an object. The model does not ask which versions its author has read.
+    pub(super) fn overrides(&self, object: &str) -> bool {
+        let Options { expect_version, over, keep_pins, .. } = self.options;
+        over == Some(object) || expect_version.is_some() && !self.is_source && !keep_pins
     }
 }
 

@@ -1,7 +1,7 @@
 //! The objects of an environment, and their references.
 
 use meridian_proto::admin::{self, ListReferencesResponse};
-use meridian_proto::admin_v2::{DescribeObjectsResponse, ObjectAdditions, Origin};
+use meridian_proto::admin_v2::{Cause, DescribeObjectsResponse, ObjectAdditions, Origin};
 use serde::Serialize;
 use serde_json::{Value, json};
 
@@ -112,7 +112,9 @@ impl From<DescribeObjectsResponse> for Objects {
             Origin::Mirror => Some("mirror"),
             _ => None,
         };
-        let pins: Vec<_> = environment.pins.into_iter().map(Pin::from).collect();
+        // Without an owner, edits are the ordinary way to work, and each has a pin.
+        let pins = environment.pins.into_iter().filter(|pin| owner.is_some() || pin.cause() != Cause::ByHand);
+        let pins: Vec<_> = pins.map(Pin::from).collect();
         let mut additions = response.additions.into_iter();
         let counts =
             response.counts.iter().map(|it| json!({"kind": it.kind, "role": it.role, "count": it.count}));

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use meridian_flags::objects::Index;
 use meridian_flags::stops::without_record;
-use meridian_model::pin::PinMode;
 use meridian_model::published::Published;
 use meridian_model::{Document, EnvironmentRef, Release, Version};
 use meridian_proto::admin::{
@@ -38,14 +37,12 @@ pub(super) async fn get_objects(
     mark_elsewhere(caller, &at, &release, &mut answer.objects).await?;
     // Operators edit this text. With the stop's values in it, a correction to those values would look like no change.
     let directory = &caller.view()?.directory;
-    if directory.pinning(&at).is_some_and(|pinning| pinning.mode != PinMode::Warn) {
-        for (_, pin) in directory.pins(&at) {
-            if matches!(pin.published_at(release.version), Some(Published::On | Published::Off))
-                && let Some(object) = answer.objects.iter_mut().find(|object| *object.id == *pin.id)
-            {
-                let text = without_record(&pin.id, &String::from_utf8_lossy(&object.text)).into_owned();
-                object.text = text.into();
-            }
+    for (_, pin) in directory.pins(&at) {
+        if matches!(pin.published_at(release.version), Some(Published::On | Published::Off))
+            && let Some(object) = answer.objects.iter_mut().find(|object| *object.id == *pin.id)
+        {
+            let text = without_record(&pin.id, &String::from_utf8_lossy(&object.text)).into_owned();
+            object.text = text.into();
         }
     }
     Ok(GetObjectsResponse { release: Some(wire::release(&release)), ..answer })

@@ -170,7 +170,7 @@ table! {
     HistoryRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     AmendRequest => |AmendRequest { project, environment, amendment, .. }| match amendment {
-        Some(Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(_)) => Environment(Admin, project, environment),
+        Some(Amendment::SetLargeDocuments(_)) => Environment(Admin, project, environment),
         Some(Amendment::SetKeptReleases(_)) => Environment(Admin, project, environment),
         Some(Amendment::AddMirror(_) | Amendment::RemoveMirror(_)) => Environment(Admin, project, environment),
         Some(Amendment::PauseMirror(_)) => Override { command: "`mirror pause`", project, environment },

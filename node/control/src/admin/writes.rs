@@ -187,9 +187,13 @@ async fn submit_released(caller: &Caller, write: Write) -> Result<Receipt, Statu
 
 fn way_past_pins(caller: &Caller, at: &EnvironmentRef, pins: &[PinHit]) -> String {
     if caller.operator.is_policy_only() {
-        return "keep that change, because a policy-only token cannot undo it".to_owned();
+        return format!(
+            "keep that change, or ask a colleague to run `meridian pin remove {at} ID --reason TEXT`"
+        );
     }
-    if pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack) {
+    if pins.iter().all(|hit| hit.pin.is_of_list()) {
+        return format!("keep that change, or first run `meridian pin remove {at} ID --reason TEXT`");
+    } else if pins.iter().all(|hit| hit.pin.cause == Cause::TakenBack) {
         return "correct the document, or use --again".to_owned();
     }
     let head = caller.handle().catalog().view().directory.head(at);

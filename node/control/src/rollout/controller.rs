@@ -31,7 +31,7 @@ use super::Metrics;
 use super::judge::{Decision, Evidence, Seen};
 use super::survey::{Survey, question};
 use super::words::Hold;
-use crate::writes::{Author, Options, Sender, To, What, Write, Writes};
+use crate::writes::{Options, Sender, To, What, Write, Writes};
 
 /// The actor in the audit log.
 const ACTOR: &str = "rollout";
@@ -244,11 +244,7 @@ impl Controller {
         let proposed = match step {
             // A revert makes a release, so it is a write. It has as long again for its pins.
             Step::Revert(signal) => {
-                let sender = Sender {
-                    author: Author::Cluster(ACTOR),
-                    addresses: Default::default(),
-                    deadline: Instant::now() + 2 * PROPOSE_TIMEOUT,
-                };
+                let sender = Sender::of_cluster(ACTOR, 2 * PROPOSE_TIMEOUT);
                 let options = Options { reason: writable(reason), ..Options::default() };
                 let write =
                     Write { at: at.clone(), id, what: What::Rollback(To::Revert(version, signal)), options };

@@ -49,7 +49,7 @@ impl From<WriteError> for Status {
 
 /// Pins have no reason of their own, because released clients take an unknown one for a decision of the log.
 pub(crate) fn pinned(text: String, pins: &[PinHit], unheld: Option<&str>) -> Status {
-    let is_take_back = pins.iter().any(|hit| hit.pin.cause == Cause::TakenBack);
+    let is_take_back = pins.iter().all(|hit| hit.pin.cause == Cause::TakenBack);
     let reason = if is_take_back { reason::REVERTED_BEFORE } else { reason::OBJECT_CONFLICT };
     let findings =
         pins.iter().map(|PinHit { pin, .. }| Finding::error(rule::PIN_STOPS, describe_pin(pin)).at(&pin.id));

@@ -2,9 +2,9 @@
 //!
 //! The record only saves work, because a node compares a release that has none. So a write never fails for it.
 
-use meridian_flags::description::describe;
+use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::changed_ids;
-use meridian_model::facts::ChangedIds;
+use meridian_model::facts::{ChangedIds, ObjectEdit};
 use meridian_model::{Document, Mutation};
 use tokio::time::timeout;
 
@@ -47,10 +47,17 @@ async fn describe_changes(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<S
     let before = documents.index_of(old).await.ok()?.ok()?;
     let after = documents.index(new).await.ok()?.ok()?;
     let described = documents.run(move || {
-        let changed = changed_ids(&before, &after);
-        let first = changed.iter().take(MAX_DESCRIBED).map(|it| describe(&before, &after, &it.id, None));
-        let others = changed.len().saturating_sub(MAX_DESCRIBED);
-        Ok(first.chain((others > 0).then(|| format!("and {others} more"))).collect::<Vec<_>>())
+        let mut changed = changed_ids(&before, &after);
+        changed.sort_by_key(|it| it.edit != ObjectEdit::Deleted);
+        let others = changed.split_off(MAX_DESCRIBED.min(changed.len()));
+        let summary = match (others.len(), others.iter().filter(|it| it.edit == ObjectEdit::Deleted).count())
+        {
+            (0, _) => None,
+            (count, 0) => Some(format!("and {count} more")),
+            (count, deleted) => Some(format!("and {count} more, {deleted} of them deleted")),
+        };
+        let first = changed.iter().map(|it| describe(&before, &after, &it.id, None, Values::Shown));
+        Ok(first.chain(summary).collect::<Vec<_>>())
     });
     described.await.ok()
 }

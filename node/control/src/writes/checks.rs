@@ -1,16 +1,12 @@
-//! Compares a new document with the one that all regions have.
-//!
-//! Three things are always refused: a file that deletes or blanks most flags, a new reference to something that is
-//! missing, and a new fault in a flag. The other checks refuse only under a rollout policy.
+//! Gives the [`Rules`] of a change the document that all regions have, and refuses what they do not accept.
 
-use std::collections::BTreeSet;
-
-use meridian_flags::checks::{self, Comparison};
-use meridian_flags::findings::{Finding, Severity, rule};
+use meridian_flags::checks::{self, Checked, Maker, Rules};
+use meridian_flags::findings::{Finding, Severity};
 use meridian_flags::formats::change::{self, Content};
-use meridian_flags::objects::TooManyObjects;
-use meridian_model::rollout::Limits;
-use meridian_model::{Document, EnvironmentRef, Format, Release};
+use meridian_flags::formats::index;
+use meridian_flags::objects::{Index, TooManyObjects};
+use meridian_flags::stops::removed_safe_values;
+use meridian_model::{Document, EnvironmentRef, Release};
 
 use super::attempt::Attempt;
 use super::documents::Documents;
@@ -18,173 +14,73 @@ use super::targets::Keys;
 use super::validation::id_lists;
 use super::{Kind, Mode, WriteError};
 
-/// Without a policy, plain JSON is compared only if the size changes by more than both of these. The
-/// comparison indexes both documents, which would slow down every small publish.
-const NOTABLE_PERCENT: u64 = 2;
-const NOTABLE_BYTES: u64 = 32;
-
-/// Smaller documents are compared in less time than the way to another thread takes.
+/// Smaller documents without flags are compared in less time than the way to another thread takes.
 const MAX_INLINE_BYTES: u64 = 8 << 10;
 
-/// A document that is to become the newest of its environment.
+/// A document that is to replace another.
 #[derive(Clone, Copy)]
-pub(super) enum Candidate<'a> {
-    Published {
-        document: &'a Document,
-        content: Content,
-        has_faults: bool,
-    },
-    /// It skips the checks of a policy, because operators roll back in incidents.
-    Restored {
-        release: &'a Release,
-        content: Content,
-        may_change_format: bool,
-    },
+pub(super) struct Candidate<'a> {
+    pub(super) document: &'a Document,
+    pub(super) content: Content,
+    /// False if it cannot have a new fault.
+    pub(super) has_faults: bool,
 }
 
-/// The findings about a whole document. Those that refuse it are errors. A version conflict takes precedence.
-pub(super) async fn check_change(
-    attempt: &Attempt<'_>,
-    candidate: Candidate<'_>,
-) -> Result<Vec<Finding>, WriteError> {
-    let directory = attempt.directory;
+/// The release that a whole document is compared with. `None` for a version conflict, which takes precedence.
+pub(super) fn base<'a>(attempt: &Attempt<'a>) -> Option<&'a Release> {
     let (at, options) = (&attempt.write.at, &attempt.write.options);
-    let is_expected = |head| options.expect_version.is_none_or(|expected| expected == head);
-    let old = directory.environment(at).filter(|found| is_expected(found.head)).and(directory.settled(at));
-    let Some(old) = old else { return Ok(Vec::new()) };
-    let (format, digest, content) = match candidate {
-        Candidate::Published { document, content, .. } => (document.format, document.digest, content),
-        Candidate::Restored { release, content, .. } => (release.format, release.digest, content),
-    };
-    let mut findings = Vec::from_iter(change::format(old.format, format, &options.accepted));
-    if let Candidate::Restored { may_change_format: true, .. } = candidate {
-        findings.iter_mut().for_each(|finding| finding.severity = Severity::Warning);
-    }
-    // Only an empty document can have been emptied.
-    if content != Content::Filled && old.digest != digest {
-        findings.extend(change::emptied(
-            Box::pin(attempt.documents.content(old)).await?,
-            content,
-            &options.accepted,
-        ));
-    }
-    if let Candidate::Published { document, has_faults, .. } = candidate {
-        // The log refuses an unknown policy.
-        let policy = directory.policy_for(at, &attempt.write.options.pace.for_log()).ok().flatten();
-        findings.extend(
-            check_limits(attempt, old, document, policy.map(|(_, policy)| policy.limits), has_faults).await?,
-        );
-        if old.format == format && change::has_typed_values(format) && !refuses_breakage(attempt, format) {
-            // A publish does not fail for a warning.
-            findings
-                .extend(Box::pin(changed_types(attempt.documents, old, document)).await.unwrap_or_default());
-        }
-    }
-    Ok(findings)
+    let is_expected = options.expect_version.is_none_or(|expected| expected == attempt.directory.head(at));
+    if is_expected { attempt.directory.settled(at).map(|settled| &**settled) } else { None }
 }
 
-/// A mirror copies what its source already serves.
-fn refuses_breakage(attempt: &Attempt<'_>, format: Format) -> bool {
-    attempt.write.options.mirror.is_none() && format != Format::Json && !format.is_opaque()
-}
-
-/// `policy` has the limits of the policy that the write follows. `has_faults` is false if `new` cannot have a new fault.
-pub(super) async fn check_limits(
+/// The findings about a publish or an edit. Those that refuse it are errors.
+pub(super) async fn check(
     attempt: &Attempt<'_>,
     old: &Release,
-    new: &Document,
-    policy: Option<Limits>,
-    has_faults: bool,
+    new: Candidate<'_>,
 ) -> Result<Vec<Finding>, WriteError> {
-    let options = &attempt.write.options;
-    let limits = policy.unwrap_or_default();
-    let mut findings = Vec::from_iter(checks::size(old.size_bytes, new.size_bytes, &limits));
-    let is_notable =
-        old.size_bytes.abs_diff(new.size_bytes) > NOTABLE_BYTES.max(old.size_bytes * NOTABLE_PERCENT / 100);
-    let is_thorough = policy.is_some() || options.mode != Mode::Commit || attempt.write.deletes_objects();
-    let has_flags = refuses_breakage(attempt, new.format);
-    let (mut breakage, mut of_most, mut unchecked) = (Vec::new(), Vec::new(), None);
-    if old.format == new.format && (is_thorough || is_notable || has_flags) {
-        attempt.documents.check_leader_for_commit()?;
-        let targets =
-            policy.map(|_| Keys::of(attempt.directory, &attempt.write.at).targets).unwrap_or_default();
-        let id_lists = id_lists(attempt.write, attempt.directory);
-        let undoes = attempt.write.only_rolls_back();
-        // Boxed, so that it does not enlarge the future of an ordinary publish.
-        let indexes = Box::pin(async {
-            Ok::<_, WriteError>((attempt.documents.index_of(old).await?, attempt.documents.index(new).await?))
-        });
-        let (old, new) = indexes.await?;
-        let compare = move || {
-            let (old, new) = (old?, new?);
-            let mut comparison = checks::objects(&old, &new, &limits);
-            comparison.findings.extend(checks::payloads(&old, &new, &targets, &limits));
-            let mut breakage = Vec::new();
-            if has_flags && !undoes {
-                breakage.extend(checks::missing_lists(&old, &new, &id_lists));
-                breakage.extend(checks::new_types(&old, &new));
-                breakage.extend(has_faults.then(|| checks::new_faults(&old, &new)).into_iter().flatten());
+    let Attempt { documents, write, .. } = *attempt;
+    let rules = rules(attempt, new.has_faults);
+    let mut findings = check_as_a_whole(attempt, old, new).await?;
+    let growth = checks::size(old.size_bytes, new.document.size_bytes, &rules.policy.unwrap_or_default());
+    findings.extend(growth.map(|finding| rules.judge(finding)));
+    if old.format != new.document.format {
+        return Ok(findings);
+    }
+    documents.check_leader_for_commit()?;
+    let own_rules = rules.clone();
+    // Boxed, so that it does not enlarge the future of a publish.
+    let compared = Box::pin(compare(documents, old, new.document, move |old, new| own_rules.check(old, new)));
+    match compared.await? {
+        Ok(Checked { findings: mut found, removed }) => {
+            // A payload's growth says nothing new then.
+            found.retain(|finding| findings.iter().all(|known| known.rule != finding.rule));
+            findings.extend(found);
+            // A silent node delays the receipt, so an ordinary publish does not ask.
+            let asks =
+                rules.policy.is_some() || write.options.mode != Mode::Commit || write.deletes_objects();
+            if asks && !removed.is_empty() {
+                let used = Box::pin(documents.names_in_use(removed)).await;
+                findings.extend(checks::in_use(&used).map(|finding| rules.judge(finding)));
             }
-            Ok::<_, TooManyObjects>((comparison, breakage))
-        };
-        match attempt.documents.run(move || Ok(compare())).await? {
-            Ok((Comparison { findings: found, removed, of_most: rules }, broken)) => {
-                findings.extend(found);
-                (breakage, of_most) = (broken, rules);
-                // A silent node delays the receipt.
-                if is_thorough && !removed.is_empty() {
-                    findings.extend(checks::in_use(&Box::pin(attempt.documents.names_in_use(removed)).await));
-                }
-            }
-            Err(cause) => unchecked = Some(checks::unchecked(&cause)),
         }
+        Err(cause) => findings.push(checks::unchecked(&cause)),
     }
-    // A rule that the whole document breaks says nothing new about a payload.
-    let mut rules = BTreeSet::new();
-    findings.retain(|finding| rules.insert(finding.rule));
-    let is_file = attempt.write.kind() == Kind::Document && options.mirror.is_none();
-    let is_of_many = |finding: &Finding| [rule::CHANGE_REMOVED, rule::CHANGE_BLANK].contains(&finding.rule);
-    if policy.is_none() && is_file {
-        // A plan takes each of these for a refusal.
-        findings.retain(|finding| !is_of_many(finding) || of_most.contains(&finding.rule));
-    }
-    if policy.is_none() && options.accepted.has(rule::FLAGD_UNKNOWN_EVALUATOR) {
-        // One override is enough for one missing evaluator.
-        findings.retain(|finding| finding.rule != rule::CHANGE_REFERENCE);
-    }
-    findings.extend(breakage);
-    for finding in &mut findings {
-        let is_always_checked = finding.rule == rule::CHANGE_FAULT
-            || finding.rule == rule::CHANGE_REFERENCE && options.mirror.is_none()
-            || is_of_many(finding) && is_file;
-        if policy.is_some() && options.reason.is_empty() && finding.rule != rule::CHANGE_EMPTIED {
-            finding.severity = Severity::Error;
-        } else if policy.is_some() || is_always_checked {
-            finding.severity = options.accepted.severity(finding.rule);
-        }
-    }
-    findings.extend(unchecked);
     Ok(findings)
 }
 
-async fn changed_types(
-    documents: &Documents<'_>,
-    old: &Release,
-    new: &Document,
+/// The findings about a rollback. It skips the checks of objects, because operators roll back in incidents.
+pub(super) async fn check_rollback(
+    attempt: &Attempt<'_>,
+    new: Candidate<'_>,
 ) -> Result<Vec<Finding>, WriteError> {
-    documents.check_leader_for_commit()?;
-    let is_small = old.size_bytes.max(new.size_bytes) <= MAX_INLINE_BYTES;
-    // The record of the changed ids needs both indexes anyway.
-    if !is_small
-        && let Ok(old) = documents.index_of(old).await?
-        && let Ok(new) = documents.index(new).await?
-    {
-        return documents.run(move || Ok(change::changed_types_of_indexed(&old, &new))).await;
+    let Some(old) = base(attempt) else { return Ok(Vec::new()) };
+    let mut findings = check_as_a_whole(attempt, old, new).await?;
+    // A rollback does not fail for this warning.
+    if let Ok(Ok(removed)) = compare(attempt.documents, old, new.document, removed_safe_values).await {
+        findings.extend(removed);
     }
-    let format = new.format;
-    let (old, new) = (documents.plain_of(old).await?, documents.plain(new).await?);
-    let compare = move || Ok(change::changed_types(format, &old, &new));
-    if is_small { compare() } else { documents.run(compare).await }
+    Ok(findings)
 }
 
 /// Refuses unless all findings are accepted.
@@ -192,4 +88,55 @@ pub(super) fn refuse_unaccepted(at: &EnvironmentRef, findings: &[Finding]) -> Re
     let findings: Vec<_> =
         findings.iter().filter(|finding| finding.severity == Severity::Error).cloned().collect();
     if findings.is_empty() { Ok(()) } else { Err(WriteError::Unaccepted { at: at.clone(), findings }) }
+}
+
+fn rules(attempt: &Attempt<'_>, has_faults: bool) -> Rules {
+    let Attempt { directory, write, .. } = *attempt;
+    let options = &write.options;
+    // The log refuses an unknown policy. An edit has the limits of its environment even if it skips the stages.
+    let (maker, policy) = if write.kind() == Kind::Document {
+        (Maker::File, directory.policy_for(&write.at, &options.pace.for_log()).ok().flatten())
+    } else if write.only_rolls_back() {
+        (Maker::Rollback, directory.policy_of(&write.at))
+    } else {
+        (Maker::Edit, directory.policy_of(&write.at))
+    };
+    Rules {
+        maker: if options.mirror.is_some() { Maker::Mirror } else { maker },
+        targets: if policy.is_some() { Keys::of(directory, &write.at).targets } else { Default::default() },
+        policy: policy.map(|(_, policy)| policy.limits),
+        accepted: options.accepted.clone(),
+        has_reason: !options.reason.is_empty(),
+        id_lists: id_lists(write, directory),
+        has_faults,
+    }
+}
+
+async fn check_as_a_whole(
+    attempt: &Attempt<'_>,
+    old: &Release,
+    Candidate { document, content, .. }: Candidate<'_>,
+) -> Result<Vec<Finding>, WriteError> {
+    let accepted = &attempt.write.options.accepted;
+    let mut findings = Vec::from_iter(change::format(old.format, document.format, accepted));
+    // Only an empty document can have been emptied.
+    if content != Content::Filled && old.digest != document.digest {
+        findings.extend(change::emptied(Box::pin(attempt.documents.content(old)).await?, content, accepted));
+    }
+    Ok(findings)
+}
+
+async fn compare<T: Send + 'static>(
+    documents: &Documents<'_>,
+    old: &Release,
+    new: &Document,
+    work: impl FnOnce(&Index, &Index) -> T + Send + 'static,
+) -> Result<Result<T, TooManyObjects>, WriteError> {
+    let is_small = old.size_bytes.max(new.size_bytes) <= MAX_INLINE_BYTES;
+    if is_small && !old.format.has_flags() && !new.format.has_flags() {
+        let (before, after) = (documents.plain_of(old).await?, documents.plain(new).await?);
+        return Ok(index(old.format, before).and_then(|old| Ok(work(&old, &index(new.format, after)?))));
+    }
+    let (old, new) = (documents.index_of(old).await?, documents.index(new).await?);
+    documents.run(move || Ok(old.and_then(|old| Ok(work(&old, &*new?))))).await
 }

@@ -18,7 +18,6 @@ use meridian_serve::render::cache;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::safe_values::WithoutSafeValues;
 use super::{Author, Mode, Sender, Shared, What, Write, WriteError};
 
 pub(super) type Indexed = Result<Arc<Index>, TooManyObjects>;
@@ -61,10 +60,6 @@ impl<'a> Documents<'a> {
     /// The node's cache of indexes.
     pub(super) fn cache(&self) -> &objects::Objects {
         &self.shared.access.objects
-    }
-
-    pub(super) fn without_safe_values(&self) -> &WithoutSafeValues {
-        &self.shared.without_safe_values
     }
 
     pub(super) fn keep_sent(&self, digest: Digest, plain: Bytes) {

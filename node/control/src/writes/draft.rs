@@ -5,7 +5,7 @@ use std::fmt::Write as _;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use meridian_flags::description::describe;
+use meridian_flags::description::{Values, describe};
 use meridian_flags::edits::{self, Change};
 use meridian_flags::findings::Finding;
 use meridian_flags::formats::Options;
@@ -118,7 +118,7 @@ impl Draft {
             if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
                 return consequence;
             }
-            consequence.description = describe(old, new, id, None);
+            consequence.description = describe(old, new, id, None, Values::Shown);
             let words = |edited: &Edited| words::before_and_after(&edited.old, &edited.new, id);
             let here = words(&self.newest);
             if has_two_groups

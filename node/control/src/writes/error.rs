@@ -26,7 +26,7 @@ pub(crate) enum WriteError {
     #[error("{document}{error}")]
     Object { error: ObjectError, document: String },
     /// `pins` is never empty. `unheld` is a stop among them that the document cannot hold.
-    #[error("{at} is left as it is, because {}{}{}", describe_pin(&.pins[0].pin), more_pins(.pins.len() - 1), way_out(.at, &.pins[0], .unheld.as_deref()))]
+    #[error("{at} is left as it is, because {}{}{}", describe_pin(&.pins[0].pin), more_pins(.pins.len() - 1), way_out(.at, .unheld.as_deref()))]
     Pinned { at: EnvironmentRef, pins: Vec<PinHit>, unheld: Option<Id> },
     #[error(transparent)]
     Conflict(#[from] Conflict),
@@ -237,7 +237,7 @@ impl Correction {
                  resume after the mirror's next version"
             ),
             Self::BehindPin => {
-                format!("change the flag at the source once more, or see `meridian pin list {at}`")
+                format!("make the pinned change at the source too, or see `meridian pin list {at}`")
             }
             Self::Held => format!("see the cause in `meridian mirror status {at}`"),
             Self::Unknown => "check that `meridian mirror run` runs and reaches its source".to_owned(),
@@ -386,22 +386,18 @@ pub(super) fn stop_command(at: &EnvironmentRef, id: &str, value: Option<&str>) -
     format!("`meridian flag stop {at} {} {option}`", as_argument(id))
 }
 
-/// A stop refuses a write only if the document cannot hold it, or in the mode `strict`.
-fn way_out(at: &EnvironmentRef, PinHit { pin, .. }: &PinHit, unheld: Option<&str>) -> String {
-    let id = as_argument(unheld.unwrap_or(&pin.id));
-    let problem = match unheld {
-        Some(unheld) if unheld.starts_with("entry/") => {
-            format!(
-                "after this write, {id} would not name the boolean that is stopped: keep its format, type, names and labels"
-            )
-        }
-        Some(_) => {
-            format!("after this write, {id} could not give the kill switch's value: keep its format and type")
-        }
-        None if pin.stop.is_some() => "the pin mode is strict: write the flag as it is served".to_owned(),
-        None => return String::new(),
+/// A stop refuses a write only if the document cannot hold it.
+fn way_out(at: &EnvironmentRef, unheld: Option<&str>) -> String {
+    let Some(unheld) = unheld else { return String::new() };
+    let id = as_argument(unheld);
+    let problem = if unheld.starts_with("entry/") {
+        "would not name the boolean that is stopped: keep its format, type, names and labels"
+    } else {
+        "could not give the kill switch's value: keep its format and type"
     };
-    format!("; {problem}, or end the kill switch with `meridian flag resume {at} {id}`")
+    format!(
+        "; after this write, {id} {problem}, or end the kill switch with `meridian flag resume {at} {id}`"
+    )
 }
 
 fn more_pins(count: usize) -> String {

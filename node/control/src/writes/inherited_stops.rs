@@ -10,11 +10,10 @@ use meridian_flags::stop_values::{Choice, choose};
 use meridian_model::queue::ObjectChange;
 use meridian_model::{EnvironmentRef, RequestId};
 use meridian_replication::reads::catalog::View;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::pipeline::Job;
-use super::{Author, NamedChange, Options, Sender, What, Write, WriteError, Writes};
+use super::{NamedChange, Options, Sender, What, Write, WriteError, Writes};
 
 const ACTOR: &str = "upgrade";
 
@@ -26,11 +25,7 @@ const MAX_QUEUED_AGE_MS: u64 = 24 * 60 * 60 * 1_000;
 impl Writes {
     /// A node calls this whenever it becomes the leader.
     pub(super) async fn hasten_inherited_stops(&self) -> Result<(), WriteError> {
-        let sender = Sender {
-            author: Author::Cluster(ACTOR),
-            addresses: Default::default(),
-            deadline: Instant::now() + TIMEOUT,
-        };
+        let sender = Sender::of_cluster(ACTOR, TIMEOUT);
         self.handle().barrier(TIMEOUT).await?;
         let view = self.handle().catalog().view();
         let directory = &view.directory;

@@ -2,14 +2,14 @@
 
 use meridian_flags::findings::rule;
 use meridian_flags::objects::Type;
-use meridian_model::Mutation;
+use meridian_flags::pins::{Effect as PinEffect, HeldIds, PinHit};
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdListChange, IdListName, IdListRef};
-use meridian_model::pin::Pinned;
+use meridian_model::{Mutation, wire};
 
 use super::attempt::{Attempt, Prepared};
 use super::log::Log;
-use super::pins::{PinCheck, warnings};
+use super::pins::PinCheck;
 use super::{Effect, ListChange, ListChanged, Mode, Receipt, Write, WriteError};
 
 /// Accepts the removal of more than half of a list, and nothing else.
@@ -26,41 +26,61 @@ pub(super) fn prepare_list(
     if options.mode != Mode::Commit {
         directory.find_environment(at)?;
     }
-    let mutation = list_mutation(attempt.write, name, change);
-    let ids = match &mutation {
+    let origin = options.source.unwrap_or(if change.is_file() { Origin::Publish } else { Origin::Objects });
+    let writer = pins.writer(origin);
+    let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
+    let mut receipt = Receipt::new(Effect::ListChanged(ListChanged::default()), directory.head(at));
+    let mut mutation = list_mutation(attempt.write, name, change);
+    let mut ids = match &mut mutation {
         Mutation::ChangeIdList { change, .. } => Some(change),
         _ => None,
     };
-    let origin = options.source.unwrap_or(Origin::Objects);
-    let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
-    let head = directory.head(at);
-    let mut receipt = Receipt::new(Effect::ListChanged(ListChanged::default()), head);
-    let writer = pins.writer(origin);
+
     let id = Type::List.id(name.as_str());
-    let pin = directory.pins(at).find(|(_, pin)| pin.id == id);
-    let hit = pin.map(|(number, pin)| writer.hit_of_list((number, pin.clone()), ids));
-    if origin.is_source() {
-        pin_check.ruling.hits.extend(hit);
-    } else if pin_check.facts.is_some() {
-        // A change by hand joins the list's pin instead of ending it, so it only warns.
-        let undone = hit.filter(|hit| {
-            hit.pin.principal != writer.principal && matches!(hit.pin.pinned, Pinned::Ids { .. })
-        });
-        receipt.warnings.extend(warnings::of_hits(
-            directory,
-            at,
-            undone.as_slice(),
-            &writer.principal,
-            origin,
-            false,
-            attempt.now_ms,
-        ));
-        // The log keeps the pin only if the environment has a source.
-        pin_check.ruling.new.pins.extend(pins.maker(origin).list_pin(name, ids));
+    let held = if origin == Origin::Objects { None } else { HeldIds::of(&pins.all(), &id, origin) };
+    let mut effect = PinEffect::Adopted;
+    if let Some(held) = &held {
+        let mut met = held.pins.clone();
+        match ids.as_deref_mut() {
+            Some(ids) if !held.is_undone_by(ids) => {}
+            _ if writer.overrides(&met[0].1) => effect = PinEffect::Overridden,
+            Some(ids) => {
+                met = Vec::from_iter(held.culprit(ids));
+                effect = if options.keep_pins { PinEffect::Kept } else { PinEffect::Stops };
+                match held.keep_in(ids).filter(|kept| !kept.is_empty()) {
+                    _ if !options.keep_pins => {}
+                    Some(kept) => *ids = kept,
+                    None => receipt.effect = Effect::Unchanged,
+                }
+            }
+            None => effect = PinEffect::Stops,
+        }
+        pin_check.ruling.hits = met.into_iter().map(|(number, pin)| PinHit { number, pin, effect }).collect();
+    }
+    if let Some(facts) = &mut pin_check.facts
+        && effect == PinEffect::Kept
+    {
+        // A retry may meet other pins.
+        facts.fingerprint = Some(wire::fingerprint(&list_mutation(attempt.write, name, change)));
     }
     pins.refuse_pinned(&pin_check)?;
+
+    let is_changed = receipt.effect != Effect::Unchanged;
+    if is_changed && (origin == Origin::Objects || writer.is_beside_source()) {
+        let mut pin = pins.maker(origin).list_pin(name, ids.as_deref());
+        // The source still lacks the edits that this file has taken over.
+        if let Some(held) = held
+            && effect.ends_pin()
+        {
+            match &mut pin {
+                Some(pin) => pin.pinned = held.then(&pin.pinned),
+                None => pin_check.ruling.hits.clear(),
+            }
+        }
+        pin_check.ruling.new.pins.extend(pin);
+    }
     let facts = pins.record(pin_check, &mut receipt);
-    Ok(Prepared { mutation: Some(mutation), facts, receipt })
+    Ok(Prepared { mutation: is_changed.then_some(mutation), facts, receipt })
 }
 
 /// Answers a retry. The log compares it with the first attempt.

@@ -140,9 +140,7 @@ async fn prepare_everywhere(
     let mut prepared = prepare_objects(&Attempt { write: &write, ..*attempt }, &changes, None).await?;
     if let Some(facts) = &mut prepared.facts {
         facts.origin = Origin::Mirror;
-        facts.new_pins.clear();
     }
-    prepared.receipt.warnings.retain(|warning| warning.rule != rule::PIN_FULL);
     Ok(prepared)
 }
 

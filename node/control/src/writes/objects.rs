@@ -14,7 +14,7 @@ mod undo;
 use std::sync::Arc;
 
 use meridian_flags::findings::Finding;
-use meridian_flags::formats::change::{Content, emptied};
+use meridian_flags::formats::change::Content;
 use meridian_flags::objects::Index;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{self, Overrides};
@@ -24,7 +24,7 @@ use self::derive::derive;
 use self::message::message;
 use self::pins::object_facts;
 use super::attempt::{Attempt, Prepared};
-use super::checks::{check_limits, refuse_unaccepted};
+use super::checks::{Candidate, check, refuse_unaccepted};
 use super::faults::Written;
 use super::log::gap_before;
 use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
@@ -203,20 +203,14 @@ async fn check_draft(
     if !attempt.queued.is_empty() {
         return Ok(Vec::new());
     }
-    let Write { at, options, .. } = attempt.write;
-    let limits = attempt.directory.policy_of(at).map(|(_, policy)| policy.limits);
     let mut all = Vec::new();
     for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
         attempt.documents.add_index(&edited.document, edited.new.clone());
-        let mut findings =
-            check_limits(attempt, old, &edited.document, limits, !draft.warnings.is_empty()).await?;
-        if !edited.new.objects().iter().any(|object| object.of_type.is_evaluated()) {
-            findings.extend(emptied(
-                attempt.documents.content(old).await?,
-                Content::Empty,
-                &options.accepted,
-            ));
-        }
+        let is_filled = edited.new.objects().iter().any(|object| object.of_type.is_evaluated());
+        let content = if is_filled { Content::Filled } else { Content::Empty };
+        let candidate =
+            Candidate { document: &edited.document, content, has_faults: !draft.warnings.is_empty() };
+        let mut findings = check(attempt, old, candidate).await?;
         if draft.settled.is_some() {
             for finding in &mut findings {
                 finding.message = format!("in version {} {}", old.version, finding.message);
@@ -224,7 +218,7 @@ async fn check_draft(
         }
         all.extend(findings);
     }
-    refuse_unaccepted(at, &all).map(|()| all)
+    refuse_unaccepted(&attempt.write.at, &all).map(|()| all)
 }
 
 fn describe(draft: &Draft, newest_version: Version) -> Receipt {

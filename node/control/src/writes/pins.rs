@@ -1,24 +1,23 @@
 //! Gives [`judge`] what it needs, and puts its ruling into the receipt and into the facts for the log.
 //!
-//! A document that cannot be read or indexed gives a warning, and never holds up an emergency change.
+//! A document that cannot be read or indexed never holds up an emergency change.
 
+mod bound;
 mod text;
 pub(super) mod warnings;
 
 use std::collections::BTreeMap;
-use std::time::{Duration, Instant};
 
 use meridian_flags::findings::Finding;
-use meridian_flags::objects::{Id, REST};
+use meridian_flags::objects::Id;
 use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
-use meridian_model::pin::{self, Cause, Numbered, Pin};
+use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Version};
 use meridian_proto::formats::{PINS_STATE_VERSION, RESUME_STATE_VERSION, STOPS_STATE_VERSION};
 use meridian_replication::failpoint::planted;
-use meridian_serve::objects;
 
 use super::documents::Documents;
 use super::{Author, Conflict, Kind, Mode, Pace, Receipt, Sender, WhenBusy, Write, WriteError, mirror};
@@ -26,9 +25,6 @@ pub(super) use warnings::warn_as_recorded;
 
 /// The warnings that a release keeps for a retry.
 const MAX_RECORDED_WARNINGS: usize = 8;
-
-/// Unrelated texts take quadratic time to compare.
-const TEXT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// What a write does to pins.
 #[derive(Default)]
@@ -86,50 +82,23 @@ impl Pins<'_> {
         Err(Conflict::OffAtSource { at, ids: ids.to_vec(), has_pin }.into())
     }
 
-    /// Holds a published document against pins. It costs nothing if there are none, and the write makes none.
+    /// Holds a published document against pins. It costs nothing if there are none, and the environment has no source.
     pub(super) async fn check_publish(
         &self,
         document: &Document,
-        makes: Option<Cause>,
         pin_check: &mut PinCheck,
     ) -> Result<(), WriteError> {
         let Some(origin) = pin_check.facts.as_ref().map(|facts| facts.origin) else { return Ok(()) };
-        let has_pins = self.directory.pins(&self.write.at).any(|(_, pin)| !pin.is_of_list());
-        let may_pin = makes.is_some() || self.write.options.pace == Pace::Now;
+        let has_pins = self.directory.listed_pins(&self.write.at).any(|pin| !pin.is_of_list());
+        let has_source = self.directory.pinning(&self.write.at).is_some_and(|it| it.source.is_some());
         // A mirror's check also finds a document that changes nothing, and a flag that is off at the source.
-        if has_pins || may_pin || origin.is_source() {
-            Box::pin(self.check_document(self.writer(origin), makes, document, 0, pin_check)).await?;
-        }
-        if origin == Origin::Apply && document.format.is_opaque() {
-            Box::pin(self.check_text(document, &mut pin_check.ruling)).await?;
-        }
-        Ok(())
-    }
-
-    /// Holds a text against the lines that each pinned change has touched. The pin itself knows only the digest of a whole text,
-    /// so any other edit of the file would pass for a correction.
-    async fn check_text(&self, document: &Document, ruling: &mut Ruling) -> Result<(), WriteError> {
-        let at = &self.write.at;
-        let writer = self.writer(Origin::Apply);
-        let is_served = self.directory.settled(at).is_some_and(|served| served.digest == document.digest);
-        for hit in ruling.hits.iter_mut().filter(|hit| &*hit.pin.id == REST && hit.effect != Effect::Stops) {
-            let after = self.directory.release(at, hit.pin.version);
-            let is_undone = match after.and_then(|after| self.directory.replaced_by(at, after)).zip(after) {
-                _ if is_served => false,
-                Some((before, after)) => {
-                    let before = self.documents.index_of(before).await?.map_err(objects::Error::from)?;
-                    let after = self.documents.index_of(after).await?.map_err(objects::Error::from)?;
-                    let next = self.documents.index(document).await?.map_err(objects::Error::from)?;
-                    let undoes = move || {
-                        let deadline = Instant::now() + TEXT_TIMEOUT;
-                        Ok(text::undoes(before.document(), after.document(), next.document(), deadline))
-                    };
-                    self.documents.run(undoes).await?
-                }
-                // The history no longer tells what the change was.
-                None => true,
-            };
-            hit.effect = if is_undone { writer.with_return(&hit.pin, true) } else { Effect::Adopted };
+        if has_pins || has_source || origin.is_source() {
+            let writer = self.writer(origin);
+            let makes = writer.is_beside_source().then_some(Cause::ByHand);
+            Box::pin(self.check_document(writer.clone(), makes, document, 0, pin_check)).await?;
+            if document.format.is_opaque() {
+                Box::pin(self.check_text(&writer, document, &mut pin_check.ruling)).await?;
+            }
         }
         Ok(())
     }
@@ -161,21 +130,12 @@ impl Pins<'_> {
         }
         pin_check.is_unchecked = match sent {
             Some(_) => served.is_empty() && makes.is_some() && head > 0,
-            None => makes.is_some() || !pins.is_empty(),
+            None => makes.is_some(),
         };
         let maker = self.maker(writer.origin);
 
         let judged = self.documents.run(move || {
-            // Only the settled document may go to all regions.
-            let keeps_from = if planted("keep-pins-from-rollout") { served.last() } else { served.first() };
-            let write = WholeWrite {
-                served: &served,
-                sent: sent.clone(),
-                restores,
-                makes,
-                maker: &maker,
-                keeps_from,
-            };
+            let write = WholeWrite { served: &served, sent: sent.clone(), restores, makes, maker: &maker };
             let ruling = judge(&writer, &pins, pins::Write::Document(write));
             let sealed = ruling.kept.as_ref().map(|it| Document::seal(it.format(), it.document().clone()));
             let held_moves = sent.map(|sent| warnings::held_moves(&ruling, &sent)).unwrap_or_default();
@@ -218,7 +178,7 @@ impl Pins<'_> {
     pub(super) fn record(&self, pin_check: PinCheck, receipt: &mut Receipt) -> Option<Facts> {
         let directory = self.directory;
         let kept_stops = pin_check.ruling.kept_stops().map(|hit| hit.number).collect();
-        let PinCheck { facts, ruling, is_unchecked, held_moves, .. } = pin_check;
+        let PinCheck { facts, mut ruling, is_unchecked, held_moves, .. } = pin_check;
         let mut facts = Facts { kept_stops, publications: self.publications(&ruling.published), ..facts? };
         let off = ruling.published.into_iter().filter(|(_, published)| *published == Published::Off);
         receipt.off_in_document = off.map(|(id, _)| id).collect();
@@ -245,21 +205,16 @@ impl Pins<'_> {
         let other_items = ruling.other_items.iter().take(warnings::MAX);
         receipt.warnings.extend(other_items.map(|other| warnings::other_item(at, other)));
 
-        let staying = directory.pins(at).filter(|(number, _)| !facts.ended_pins.contains(number));
-        let all = staying
-            .map(|(number, pin)| (number, &**pin))
-            .chain(ruling.new.pins.iter().map(|pin| (u64::MAX, pin)));
-        let evicted = if ruling.new.pins.is_empty() { Vec::new() } else { pin::evicted(all) };
-        let evicted: Vec<_> =
-            evicted.into_iter().filter(|(_, pin)| !pin.is_reminder).map(|(_, pin)| pin.id.clone()).collect();
-        let lacks_pins = is_unchecked || !evicted.is_empty() || !ruling.new.left_out.is_empty();
+        let bound = self.keep_within_bound(&facts, &mut ruling.new);
+        facts.ended_pins.extend(&ruling.new.replaced);
+        let lacks_pins = is_unchecked || bound.is_reached;
         facts.pauses_mirror =
             lacks_pins && directory.follows_mirror(at) && self.write.options.mirror.is_none();
         receipt
             .warnings
             .extend(mirror::warnings(at, &ruling.off_at_source, facts.pauses_mirror).take(warnings::MAX));
         receipt.warnings.extend(is_unchecked.then(|| warnings::unchecked(at)));
-        receipt.warnings.extend(warnings::of_bounds(at, &ruling.new.left_out, &evicted));
+        receipt.warnings.extend(bound.warnings);
         receipt.warnings.extend(warnings::of_unused(at, &self.write.options.over, directory));
         facts.new_pins = ruling.new.pins;
         receipt.pins = ruling.hits;
@@ -300,12 +255,13 @@ impl Pins<'_> {
             _ if matches!(origin, Origin::Rollback | Origin::Abort | Origin::Revert) => false,
             Pace::Now => false,
             Pace::Named(_) => true,
-            Pace::Policy => self.directory.policy_of(&self.write.at).is_some(),
+            Pace::Policy => self.directory.policy_of(&self.write.at).is_some_and(|(_, it)| it.has_stages()),
         }
     }
 
     pub(super) fn all(&self) -> Vec<Numbered> {
-        self.directory.pins(&self.write.at).map(|(number, pin)| (number, pin.clone())).collect()
+        let pins = self.directory.pins(&self.write.at).filter(|(_, pin)| !pin.is_reminder);
+        pins.map(|(number, pin)| (number, pin.clone())).collect()
     }
 
     /// Oldest first.
@@ -328,6 +284,8 @@ impl Pins<'_> {
             over: options.over.clone(),
             again: options.again,
             keeps: options.keep_pins,
+            is_staged: self.may_be_staged(origin) || planted("keep-pins-from-rollout"),
+            undoes: None,
             has_stops: self.directory.state_version() >= STOPS_STATE_VERSION,
             pinning: self.directory.pinning(&self.write.at).cloned().unwrap_or_default(),
         }

@@ -17,7 +17,7 @@ use meridian_replication::Committed;
 use meridian_replication::reads::catalog::View;
 
 use super::attempt::{Attempt, Prepared};
-use super::changes::{describe_document, record_changes};
+use super::changes::record_changes;
 use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
 use super::lists::{prepare_list, repeat_list};
@@ -260,13 +260,7 @@ impl<'a> Job<'a> {
                 ..Receipt::new(Effect::Released, 0)
             });
         }
-        let Prepared { mutation, mut receipt, .. } = self.prepare(&view, what).await?;
-        if let (Validated::Document(_), Mode::DryRun) = (what, options.mode)
-            && let Some(Mutation::Publish { document, .. }) = &mutation
-        {
-            receipt.descriptions = describe_document(&self.on(&view), document).await;
-        }
-        Ok(receipt)
+        Ok(self.prepare(&view, what).await?.receipt)
     }
 
     /// Whether the mutation of a retry could differ from that of its first attempt. The log would then take the retry
@@ -277,7 +271,7 @@ impl<'a> Job<'a> {
             What::Rollback(To::Revert(..)) => false,
             What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) => true,
             // Here the look-up is for its barrier, because the log does not check the pins of lists again.
-            What::List(..) => self.write.options.source.is_some(),
+            What::List(_, ref change) => self.write.options.source.is_some() || change.is_file(),
         }
     }
 

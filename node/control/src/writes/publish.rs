@@ -5,14 +5,14 @@ use meridian_flags::objects::{Id, changed_ids, with_change};
 use meridian_flags::stops::with_ended_stop;
 use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::facts::Origin;
-use meridian_model::pin::Cause;
 use meridian_model::rollout::Overrides;
 use meridian_model::state::PublishPlan;
-use meridian_model::{Document, Format, Mutation, Refusal, Role, Shown, wire};
+use meridian_model::{Document, Mutation, Refusal, Role, Shown, wire};
 use meridian_replication::Committed;
 
 use super::attempt::{Attempt, Prepared};
-use super::checks::{Candidate, check_change, refuse_unaccepted};
+use super::changes::describe_document;
+use super::checks::{Candidate, base, check, refuse_unaccepted};
 use super::error::and_more;
 use super::faults::Written;
 use super::log::{Log, gap_before};
@@ -20,9 +20,7 @@ use super::pins::PinCheck;
 use super::queue::let_queue_go_first;
 use super::size::bounds;
 use super::validation::Valid;
-use super::{
-    Author, Conflict, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, safe_values, schedule,
-};
+use super::{Author, Conflict, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, schedule};
 
 pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Result<Prepared, WriteError> {
     let pins = attempt.pins();
@@ -45,13 +43,12 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
             && directory.release(at, directory.head(at)).is_some_and(|it| it.digest == valid.document.digest)
     };
     if !is_repeat(&valid.document) || is_stopped_form() {
-        let is_by_hand = options.source.is_none()
-            && directory.pinning(at).is_some_and(|pinning| pinning.source.is_some())
-            && (options.pace == Pace::Now
-                    // A mirror would undo any publish at its next sync.
-                    || directory.mirror(at).is_some()
-                    || overrides.replace && directory.running_rollout(at).is_some());
-        pins.check_publish(&valid.document, is_by_hand.then_some(Cause::ByHand), &mut pin_check).await?;
+        pins.check_publish(&valid.document, &mut pin_check).await?;
+    }
+    // A file that differs only in what is kept, and in its layout, makes no version.
+    if options.keep_pins && pin_check.is_all_kept() {
+        let newest = directory.find_release(at, directory.head(at))?;
+        pin_check.kept = Some(attempt.documents.stored(&newest).await?);
     }
     if let Some(kept) = &pin_check.kept {
         bounds(attempt.write, directory).check_rollback(kept)?;
@@ -62,7 +59,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     if is_repeat {
         pin_check.ruling.leave_pins();
     }
-    let git_revert = git_revert(attempt, if has_stops { &document } else { &valid.document }).await?;
+    let git_revert = git_revert(attempt, &document).await?;
     overrides.replace |= git_revert.is_some();
     overrides.again |= pin_check.ruling.lifts_take_back();
     // Pins decide for a mirror, because a take-back pauses it if an object gets none.
@@ -77,9 +74,8 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         return Err(plan.err().filter(|refusal| !is_told(refusal)).unwrap_or(pinned));
     }
 
-    // The checks of the policy. The running rollout's document has passed them when that began.
-    let candidate =
-        Candidate::Published { document: &document, content: valid.content, has_faults: valid.has_faults };
+    // The checks. The running rollout's document has passed them when that began.
+    let candidate = Candidate { document: &document, content: valid.content, has_faults: valid.has_faults };
     let served = attempt.served_already(&document);
     let mut warnings = Vec::new();
     if served.is_none() && !is_repeat {
@@ -87,13 +83,14 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         if valid.has_stop_records {
             must_not_have_ended_stop(attempt, &document).await?;
         }
-        warnings = check_change(attempt, candidate).await?;
+        if let Some(old) = base(attempt) {
+            warnings = check(attempt, old, candidate).await?;
+        }
         // A running rollout takes precedence, because `--accept` would not help.
         if let Err(unaccepted) = refuse_unaccepted(at, &warnings) {
             return Err(plan.err().unwrap_or(unaccepted));
         }
         warnings.extend(untested_changes(attempt, &document).await);
-        warnings.extend(Box::pin(safe_values::removal(attempt, &document)).await);
     }
     let plan = match plan {
         Err(refusal) if is_dry_run => return Err(refusal),
@@ -127,6 +124,9 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     }
     receipt.warnings.extend(warnings);
     receipt.warnings.extend(valid.warnings.iter().cloned());
+    if effect == Effect::Released && (options.describes || options.mode == Mode::DryRun) {
+        receipt.descriptions = Box::pin(describe_document(attempt, &document)).await;
+    }
     if is_dry_run {
         if effect == Effect::Released {
             receipt.warnings.extend(gap_before(attempt.write, directory, version));
@@ -197,8 +197,10 @@ fn plan_publish(
 async fn must_be_stoppable(attempt: &Attempt<'_>, document: &Document) -> Result<(), WriteError> {
     // Each object and each reference takes several bytes.
     let may_exceed = document.size_bytes > 4 * MAX_OBJECTS as u64;
-    let has_flags = document.format != Format::Json && !document.format.is_opaque();
-    if may_exceed && has_flags && Box::pin(attempt.documents.index(document)).await?.is_err() {
+    if may_exceed
+        && document.format.has_flags()
+        && Box::pin(attempt.documents.index(document)).await?.is_err()
+    {
         return Err(Conflict::TooManyFlags.into());
     }
     Ok(())

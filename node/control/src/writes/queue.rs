@@ -8,6 +8,7 @@ use std::time::Duration;
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats::change::Accepted;
 use meridian_flags::objects::{Id, Index, ObjectValue};
+use meridian_flags::pins::only_stops;
 use meridian_flags::pins::{Maker, stop_of};
 use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUED_CHANGES};
 use meridian_model::command::Amendment;
@@ -19,7 +20,6 @@ use meridian_model::state::Directory;
 use meridian_model::{Digest, EnvironmentRef, Mutation, Refusal, RequestId, Shown, Version};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::View;
-use tokio::time::Instant;
 use uuid::Uuid;
 
 use super::attempt::{Attempt, Prepared};
@@ -149,7 +149,7 @@ pub(super) fn overtake(
         derived.ids.iter().zip(derived.changes.iter().map(ObjectChange::intent)).collect();
     // An alert repeats its stop while the flag's correction waits. That correction cannot undo the stop.
     let repeated = if options.is_automatic && derived.draft.changed.is_empty() {
-        attempt.pins().writer(Origin::Objects).binding_stops(&attempt.pins().all())
+        only_stops(&attempt.pins().all())
     } else {
         Vec::new()
     };
@@ -232,11 +232,7 @@ impl Writes {
 
     /// Holds no turn while it checks, so that a long queue delays no kill switch.
     async fn release_queue(&self, at: &EnvironmentRef) -> Result<(), WriteError> {
-        let sender = Sender {
-            author: Author::Cluster(ACTOR),
-            addresses: Default::default(),
-            deadline: Instant::now() + RELEASE_TIMEOUT,
-        };
+        let sender = Sender::of_cluster(ACTOR, RELEASE_TIMEOUT);
         self.handle().barrier(RELEASE_TIMEOUT).await?;
         let view = self.handle().catalog().view();
         let head = view.directory.find_environment(at)?.head;

@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::description::describe;
+use meridian_flags::description::{Values, describe};
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats;
 use meridian_flags::lost_stops::{self, Repair};
@@ -161,7 +161,8 @@ async fn differences(
         let Some((ours, changed)) = compared.min_by_key(|(_, changed)| changed.len()) else {
             return Ok(Vec::new());
         };
-        let first = changed.iter().take(MAX_DIFFERENCES).map(|it| describe(ours, &lost, &it.id, None));
+        let first =
+            changed.iter().take(MAX_DIFFERENCES).map(|it| describe(ours, &lost, &it.id, None, Values::Shown));
         let others = changed.len().saturating_sub(MAX_DIFFERENCES);
         Ok(first.chain((others > 0).then(|| format!("and {others} more"))).collect())
     };

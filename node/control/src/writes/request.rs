@@ -105,6 +105,8 @@ pub(crate) struct Options {
     /// The ids or names whose pins the write may undo.
     pub(crate) over: Vec<String>,
     pub(crate) keep_pins: bool,
+    /// The receipt of a document says what it changes.
+    pub(crate) describes: bool,
     pub(crate) mode: Mode,
     /// A plan checks a document for an environment that does not exist yet.
     pub(crate) allow_new_environment: bool,
@@ -168,6 +170,15 @@ pub(crate) enum Author {
 }
 
 impl Sender {
+    /// For a write that the leader makes by itself.
+    pub(crate) fn of_cluster(actor: &'static str, timeout: Duration) -> Self {
+        Self {
+            author: Author::Cluster(actor),
+            addresses: Default::default(),
+            deadline: Instant::now() + timeout,
+        }
+    }
+
     pub(super) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
@@ -203,6 +214,13 @@ impl Author {
     }
 }
 
+impl ListChange {
+    /// Whether it makes the list equal to a file, as `list set` does, instead of naming single ids.
+    pub(super) fn is_file(&self) -> bool {
+        matches!(self, Self::Ids { replace: true, .. } | Self::Ids { expect_checksum: Some(_), .. })
+    }
+}
+
 impl Options {
     /// The first option that overrides a policy, a check or a pin, by its flag.
     pub(super) fn overriding_flag(&self, kind: Kind) -> Option<&'static str> {
@@ -219,6 +237,7 @@ impl Options {
             expect_version: _,
             based_on: _,
             keep_pins: _,
+            describes: _,
             mode: _,
             allow_new_environment: _,
             is_automatic: _,
@@ -312,6 +331,7 @@ impl Write {
         let options = &self.options;
         let is_document = matches!(self.what, What::Document { .. });
         let is_objects = matches!(self.what, What::Objects { .. });
+        let is_list_file = matches!(&self.what, What::List(_, change) if change.is_file());
         let is_rollback = matches!(self.what, What::Rollback(To::Previous | To::Version(_)));
         [
             (
@@ -324,7 +344,7 @@ impl Write {
             ("policy", matches!(options.pace, Pace::Named(_)) && !is_document),
             ("replace", options.when_busy == WhenBusy::Replace && !is_document),
             ("queue", options.when_busy == WhenBusy::Queue && !is_objects),
-            ("keep_pins", options.keep_pins && !is_document && !is_rollback),
+            ("keep_pins", options.keep_pins && !is_document && !is_rollback && !is_list_file),
         ]
         .into_iter()
         .find_map(|(option, is_misplaced)| is_misplaced.then_some(option))

@@ -3,10 +3,11 @@
 
 use std::sync::Arc;
 
-use meridian_flags::pins::Effect as PinEffect;
+use meridian_flags::findings::{Severity, rule};
+use meridian_flags::pins::{Effect as PinEffect, Writer};
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::{Origin, Seen};
-use meridian_model::pin::{Cause, PinMode};
+use meridian_model::pin::Cause;
 use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
 use meridian_model::{Document, Mutation, Outcome, Refusal, Release, Shown, Version};
@@ -15,20 +16,19 @@ use meridian_replication::failpoint::planted;
 
 use super::attempt::{Attempt, Prepared};
 use super::changes::describe_document;
-use super::checks::{Candidate, check_change, refuse_unaccepted};
+use super::checks::{Candidate, check_rollback, refuse_unaccepted};
 use super::error::and_more;
 use super::log::Log;
 use super::pins::PinCheck;
 use super::rollback_target::{unrelated_stop, with_later_resumes};
-use super::safe_values;
 use super::size::bounds;
 use super::targets::{has_bound_keys, review_targets};
-use super::{Author, Conflict, Effect, Mode, Receipt, To, Write, WriteError};
+use super::{Conflict, Effect, Mode, Receipt, To, Write, WriteError};
 
 /// Two operators who take a release back within this time react to the same fault.
 const REACTION_MS: u64 = 60_000;
 
-/// A rollback passes over this many releases that are only stops and resumes, or with `keep_pins` only kill switches.
+/// A rollback passes over this many releases that are only stops, resumes, or disablings that it keeps.
 const MAX_SKIPPED_SWITCHES: usize = 16;
 
 /// Who has chosen the version of a rollback.
@@ -220,7 +220,7 @@ async fn restore_previous(attempt: &Attempt<'_>) -> Result<Prepared, WriteError>
 /// Goes back until a document differs by more than stops and resumes.
 async fn find_previous(attempt: &Attempt<'_>) -> Result<Previous, WriteError> {
     let directory = attempt.directory;
-    let Write { at, options, .. } = attempt.write;
+    let at = &attempt.write.at;
     let no_earlier = || Conflict::NoEarlierDocument(at.clone());
     let mut undone = directory.release(at, directory.head(at)).ok_or_else(no_earlier)?.clone();
     let mut skipped = 0;
@@ -228,9 +228,9 @@ async fn find_previous(attempt: &Attempt<'_>) -> Result<Previous, WriteError> {
         let target =
             directory.find_release(at, directory.earlier_than(at, undone.version).ok_or_else(no_earlier)?)?;
         let resumed = with_later_resumes(attempt, &target).await?;
-        let is_passed = skipped > 0 || resumed.is_some() || options.keep_pins;
+        let is_passed = skipped > 0 || resumed.is_some();
         let prepared = restore(attempt, target.version, Choice::Previous { resumed }).await?;
-        let skips = is_passed || prepared.facts.as_ref().is_some_and(|facts| !facts.kept_stops.is_empty());
+        let skips = is_passed || prepared.receipt.pins.iter().any(|hit| hit.effect == PinEffect::Kept);
         if prepared.mutation.is_some() || !skips || skipped == MAX_SKIPPED_SWITCHES {
             return Ok(Previous { prepared, undone, target });
         }
@@ -263,6 +263,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
     }
     // Undoing the last publish is the way out of a wrong format.
     let may_change_format = matches!(choice, Choice::Previous { .. });
+    let undoes = undone_disabling(attempt, &target, &choice);
     let resumed = if let Choice::Previous { resumed } = choice { resumed } else { None };
     let document = match &resumed {
         Some(resumed) => resumed.clone(),
@@ -271,7 +272,9 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
     let bounds = bounds(attempt.write, directory);
     bounds.check_rollback(&document)?;
     if pin_check.facts.is_some() && !planted("pins-skip-rollback") {
-        check_pins(attempt, &target, &document, &mut pin_check).await?;
+        let writer = Writer { undoes, ..pins.writer(Origin::Rollback) };
+        pins.check_document(writer, Some(Cause::TakenBack), &document, target.version, &mut pin_check)
+            .await?;
     }
     pin_check.kept = pin_check.kept.or(resumed);
     let kept = pin_check.kept.clone();
@@ -282,9 +285,6 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         }
         kept => attempt.served_already(kept.as_ref().unwrap_or(&document)),
     };
-    if served.is_some() && !options.keep_pins {
-        pin_check.ruling.refuse_kept(directory.pinning(at).map(|pinning| pinning.mode).unwrap_or_default());
-    }
     pins.refuse_pinned(&pin_check)?;
 
     let mut receipt =
@@ -299,10 +299,12 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
     kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
     receipt.warnings.extend(bounds.warning(kept.as_ref().unwrap_or(&document)));
     let content = attempt.documents.content(&target).await?;
-    let mut warnings =
-        check_change(attempt, Candidate::Restored { release: &target, content, may_change_format }).await?;
+    let candidate = Candidate { document: kept.as_ref().unwrap_or(&document), content, has_faults: false };
+    let mut warnings = check_rollback(attempt, candidate).await?;
+    for finding in warnings.iter_mut().filter(|it| may_change_format && it.rule == rule::CHANGE_FORMAT) {
+        finding.severity = Severity::Warning;
+    }
     refuse_unaccepted(at, &warnings)?;
-    warnings.extend(Box::pin(safe_values::removal(attempt, kept.as_ref().unwrap_or(&document))).await);
     if has_bound_keys(attempt.write, directory) {
         warnings.extend(review_targets(attempt.documents, attempt.write, directory, &document).await?);
     }
@@ -318,26 +320,22 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
     Ok(Prepared { mutation: Some(mutation), facts, receipt })
 }
 
-async fn check_pins(
-    attempt: &Attempt<'_>,
-    target: &Release,
-    document: &Document,
-    pin_check: &mut PinCheck,
-) -> Result<(), WriteError> {
-    let pins = attempt.pins();
-    let directory = attempt.directory;
-    let at = &attempt.write.at;
-    let head = directory.head(at);
-    let mut writer = pins.writer(Origin::Rollback);
-    let undoes_newest =
-        directory.release_before(at, head).is_some_and(|before| before.digest == target.digest);
-    let is_slip = undoes_newest
-        && directory.release(at, head).is_some_and(|newest| writer.corrects_slip(&pins.all(), newest));
-    if is_slip {
-        writer.based_on = Some(head);
-    }
-    pins.check_document(writer, (!is_slip).then_some(Cause::TakenBack), document, target.version, pin_check)
-        .await
+/// The version whose disabled flags a rollback turns on again, because that edit is the change that it undoes.
+fn undone_disabling(attempt: &Attempt<'_>, target: &Release, choice: &Choice) -> Option<Version> {
+    let Attempt { directory, write, sender, .. } = *attempt;
+    let at = &write.at;
+    let undone = match choice {
+        Choice::Previous { .. } => directory.releases(at, target.version + 1..Version::MAX).next()?,
+        Choice::Named => directory.release(at, directory.head(at))?,
+    };
+    // A switch during a rollout is pinned with the lower of its two versions.
+    let version = undone.provenance.twin.map_or(undone.version, |twin| twin.min(undone.version));
+    let is_edit = matches!(undone.provenance.origin, Some(Origin::Objects | Origin::Queue));
+    let is_next = directory.release_before(at, version).is_some_and(|before| before.digest == target.digest);
+    let writer = attempt.pins().writer(Origin::Rollback);
+    let is_barred = sender.author.is_policy_only()
+        && directory.listed_pins(at).any(|pin| pin.version == version && writer.is_guarded(pin));
+    (is_edit && is_next && !is_barred && !write.options.keep_pins).then_some(version)
 }
 
 /// The newest release, if a rollback that only differs from it in layout would change nothing.
@@ -398,11 +396,7 @@ fn must_not_follow_take_back(attempt: &Attempt<'_>, head: Version) -> Result<(),
     let Some(newest) = attempt.directory.release(at, head) else { return Ok(()) };
     let is_take_back = matches!(newest.provenance.origin, Some(Origin::Rollback | Origin::Abort));
     let is_unseen = options.expect_version.is_none() && newest.author != attempt.sender.author.name();
-    if is_take_back
-        && is_unseen
-        && is_recent(attempt, newest.time_ms)
-        && heeds_pins(attempt.write, attempt.directory)
-    {
+    if is_take_back && is_unseen && is_recent(attempt, newest.time_ms) {
         return Err(
             Conflict::JustTakenBack { at: at.clone(), version: head, by: newest.author.clone() }.into()
         );
@@ -423,11 +417,8 @@ fn must_be_tested(attempt: &Attempt<'_>, target: &Release) -> Result<(), WriteEr
     }
     // The log refuses the document of the last take-back, in its own words.
     let is_left_to_log = directory.reverted_with(at, target.digest).is_some();
-    let is_policy_only =
-        matches!(&attempt.sender.author, Author::Operator(operator) if operator.is_policy_only());
-    let overrides = options.again || !heeds_pins(write, directory) && !is_policy_only;
     match directory.cut_short_by(at, target.version) {
-        Some(successor) if !overrides && !is_left_to_log => {
+        Some(successor) if !options.again && !is_left_to_log => {
             let by = successor.author.clone();
             let reason = match successor.provenance.origin {
                 Some(Origin::Abort | Origin::Revert) => successor.message.clone(),
@@ -437,10 +428,6 @@ fn must_be_tested(attempt: &Attempt<'_>, target: &Release) -> Result<(), WriteEr
         }
         _ => Ok(()),
     }
-}
-
-fn heeds_pins(write: &Write, directory: &Directory) -> bool {
-    directory.pinning(&write.at).is_none_or(|pinning| pinning.mode != PinMode::Warn)
 }
 
 fn is_recent(attempt: &Attempt<'_>, time_ms: u64) -> bool {

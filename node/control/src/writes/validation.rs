@@ -31,7 +31,6 @@ pub(super) struct Valid {
     pub(super) document: Document,
     pub(super) content: Content,
     pub(super) warnings: Vec<Finding>,
-    has_safe_values: bool,
     pub(super) has_stop_records: bool,
     pub(super) has_faults: bool,
 }
@@ -91,9 +90,6 @@ pub(super) async fn validate(
                 .await?
         };
     documents.keep_sent(valid.document.digest, plain.clone());
-    if !valid.has_safe_values && options.mode == Mode::Commit {
-        documents.without_safe_values().add(valid.document.digest);
-    }
     if reviews_targets(log.write, directory, format, plain) {
         valid
             .warnings
@@ -115,12 +111,13 @@ fn seal(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, Wr
         return Err(WriteError::InvalidDocument(report.errors().cloned().collect()));
     }
     let warnings = report.findings().to_vec();
-    let has_stop_records = str::from_utf8(plain).is_ok_and(|text| text.contains(STOP_RECORD));
+    // Plain JSON and text have no such record.
+    let has_stop_records =
+        format.has_flags() && str::from_utf8(plain).is_ok_and(|text| text.contains(STOP_RECORD));
     Ok(Valid {
         document,
         content: report.content,
         warnings,
-        has_safe_values: report.has_safe_values,
         has_stop_records,
         has_faults: !report.faults.is_empty(),
     })

@@ -161,8 +161,6 @@ fn invalid_arguments_give_advice() {
         ("pin remove shop/live a", "--reason"),
         ("pin remove shop/live --reason why", "<ID>"),
         ("pin remove shop/live a --all --reason why", "cannot be used with"),
-        ("pin mode warn", "<PROJECT/ENV>"),
-        ("pin mode off shop/live", "[possible values: strict, default, warn]"),
         ("queue remove shop/live", "<ID>"),
         ("limit clear", "<PROJECT|--key <ID>>"),
     ] {

@@ -15,7 +15,6 @@ use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::timeout;
 
-use super::pins::Mode;
 use crate::error::CommandError;
 use crate::flags::Retry;
 use crate::names::EnvironmentName;
@@ -35,7 +34,6 @@ pub(super) struct Environment {
     pub(super) environment: String,
     /// The origin whose files the environment follows.
     pub(super) source: Option<String>,
-    pub(super) pin_mode: Mode,
     pub(super) pin_count: usize,
     pub(super) queued_count: usize,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
@@ -55,7 +53,6 @@ impl From<admin_v2::Environment> for Environment {
     fn from(environment: admin_v2::Environment) -> Self {
         Self {
             source: origin_name(environment.source()),
-            pin_mode: environment.pin_mode().into(),
             project: environment.project,
             environment: environment.environment,
             pin_count: environment.pin_count as usize,
@@ -76,7 +73,9 @@ impl Environment {
 
     /// A line for each of the newest pins, and of the first queued changes.
     pub(super) fn write_briefly(&self, to: &mut dyn Write) -> io::Result<()> {
-        let pins = self.pins.iter().rev().map(|pin| format!("pinned: {}", pin.text));
+        // Without a source, edits are the ordinary way to work.
+        let pins = self.pins.iter().rev().filter(|pin| self.source.is_some() || pin.cause != "by_hand");
+        let pins = pins.map(|pin| format!("pinned: {}", pin.text));
         write_first(pins.collect(), &format!("pin list {}", self.name()), to)?;
         let queue = self.queue.iter().map(|change| {
             format!(
@@ -92,25 +91,22 @@ impl Environment {
 
 /// A line for each of the first environments, with its counts. Stops get a line each, so that none is forgotten.
 pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-    let line = |environment: &Environment| {
-        let counts = [(environment.pin_count, "pin"), (environment.queued_count, "queued change")];
-        let counts =
-            counts.into_iter().filter(|(count, _)| *count > 0).map(|(count, noun)| counted(count, noun));
-        format!("{} has {}", environment.name(), counts.collect::<Vec<_>>().join(" and "))
-    };
-    write_first(environments.iter().map(line).collect(), "pin list` and `meridian queue list", to)?;
+    let lines = environments.iter().filter_map(|environment| {
+        // Without a source, edits are the ordinary way to work, and each has a pin.
+        let pin_count = if environment.source.is_some() { environment.pin_count } else { 0 };
+        let counts = [(pin_count, "pin"), (environment.queued_count, "queued change")];
+        let counts = counts.into_iter().filter(|(count, _)| *count > 0);
+        let counts: Vec<_> = counts.map(|(count, noun)| counted(count, noun)).collect();
+        (!counts.is_empty()).then(|| format!("{} has {}", environment.name(), counts.join(" and ")))
+    });
+    write_first(lines.collect(), "pin list` and `meridian queue list", to)?;
     let stops = environments.iter().flat_map(|environment| {
         let line = |stop: &Pin| {
-            let danger = if environment.pin_mode == Mode::Warn {
-                "; a write can undo it in the pin mode warn"
-            } else {
-                ""
-            };
             let end =
                 stop.ends_with.map(|version| format!("; it ends with the rollout of version {version}"));
             let end = end.unwrap_or_default();
             format!(
-                "note: {} has a stopped flag ({}): {}{end}{danger}",
+                "note: {} has a stopped flag ({}): {}{end}",
                 environment.name(),
                 age(now_ms, stop.time_ms),
                 stop.text

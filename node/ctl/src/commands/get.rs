@@ -105,7 +105,15 @@ pub(crate) async fn get(client: &Client, get: Get, output: Output) -> Result<(),
                 ));
             }
             match fetched {
-                Fetched::Config(config) => config.into(),
+                Fetched::Config(config) => {
+                    if coming.is_none() {
+                        let version = config.release.version;
+                        output.note(&format!(
+                            "hint: to publish a changed copy, add --expect-version {version}"
+                        ));
+                    }
+                    config.into()
+                }
                 // Every version is newer than none.
                 Fetched::NotModified(_) => return Err(Error::Malformed { missing: "document" }.into()),
             }

@@ -4,7 +4,6 @@
 mod agreement;
 mod apply;
 mod bounds;
-mod by_hand;
 mod check;
 mod cluster;
 pub(super) mod diff;

@@ -12,7 +12,7 @@ use meridian_client::proto::admin_v2::{ListChange, Options, WriteResponse};
 use meridian_client::{Accept, Client};
 use serde::Serialize;
 
-use super::write;
+use super::write::{self, PinArgs};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::findings;
@@ -23,7 +23,7 @@ use crate::output::{Exit, Output};
 use crate::table::Column;
 use crate::text::{age, clean};
 use crate::view::{self, View};
-use difference::{Difference, ListName};
+use difference::{Difference, ListName, Summary};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum ListCommand {
@@ -55,6 +55,8 @@ pub enum ListCommand {
         ids: Ids,
         #[command(flatten)]
         removal: Removal,
+        #[command(flatten)]
+        pins: PinArgs,
     },
     /// Show the lists of an environment
     #[command(after_help = examples!("meridian list show shop/production"))]
@@ -134,13 +136,13 @@ pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -
             }
             output.show(&changed.of(file, output))
         }
-        ListCommand::Set { ids: Ids { list, file, message }, removal } => {
+        ListCommand::Set { ids: Ids { list, file, message }, removal, pins } => {
             let file = read(&file, output)?;
             let difference = Difference::of(client, list.name(), &file.ids).await?;
-            let hint = "the change may have been made; it is safe to repeat the command";
-            let response = client.write(difference.request(options(message, Some(removal)))?).await;
-            let response = response.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
-            output.show(&Changed::new(difference.summary.list, response).of(file, output))
+            let mut options = options(message, Some(removal));
+            pins.add_to(&mut options, None);
+            let response = write::send(client, difference.request(options)?).await?;
+            output.show(&Changed::of_difference(&difference.summary, response).of(file, output))
         }
         ListCommand::Show { environment } => output.show(&show(client, environment).await?),
         ListCommand::Check { list, ids } => output.show(&check(client, list.name(), ids).await?),
@@ -207,7 +209,7 @@ pub(super) struct Changed {
 }
 
 impl Changed {
-    pub(super) fn new(list: ListName, response: WriteResponse) -> Self {
+    fn new(list: ListName, response: WriteResponse) -> Self {
         let IdListChanged { added, removed, ids, created, revision } = response.list.unwrap_or_default();
         let warnings = response.warnings.into_iter().map(FindingView::from).collect();
         Self {
@@ -222,6 +224,13 @@ impl Changed {
             warnings,
             is_deleted: false,
         }
+    }
+
+    /// The list stays as it is if it differs from its file only in pinned ids.
+    pub(super) fn of_difference(summary: &Summary, mut response: WriteResponse) -> Self {
+        let ids = summary.ids_now.unwrap_or(0) as u64;
+        response.list.get_or_insert(IdListChanged { ids, ..IdListChanged::default() });
+        Self::new(summary.list.clone(), response)
     }
 
     /// Adds to the JSON what [`read`] has already shown as text.

@@ -27,9 +27,6 @@ use crate::trace::Trace;
 use crate::view::View;
 use crate::{findings, input};
 
-/// What `--keep-pins` does.
-const KEEPS: &str = "leaves what is pinned as it is";
-
 const NO_POLICY_HINT: &str = "hint: all regions get a publish immediately; `meridian rollout policy set default` \
     rolls changes out region by region";
 
@@ -44,8 +41,8 @@ pub struct Publish {
     /// The document's format, which selects its validation rules [default: that of the environment]
     #[arg(long, value_parser = crate::format::parser())]
     pub format: Option<DocumentFormat>,
-    /// Require this to be the newest version; 0 requires an empty environment. Pins up to this version do not block the
-    /// publish
+    /// Require this to be the newest version; 0 requires an empty environment. The file may then undo the edits
+    /// and rollbacks up to this version
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
@@ -90,7 +87,7 @@ pub struct Rollback {
     /// It passes over stops and resumes]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     pub to: Option<u64>,
-    /// Require this to be the newest version. Pins up to this version do not block the rollback
+    /// Require this to be the newest version
     #[arg(long, value_name = "N")]
     pub expect_version: Option<u64>,
     /// A message for the history
@@ -184,6 +181,7 @@ pub(crate) async fn publish(
         output.note(&format!("trace {}", trace.id()));
     }
     let mut options = publish.overrides.options(publish.message);
+    options.with_descriptions = true;
     publish.pins.add_to(&mut options, publish.expect_version);
     options.pace = match publish.rollout {
         Some(policy) => Some(Pace::Policy(policy.to_string())),
@@ -197,7 +195,7 @@ pub(crate) async fn publish(
     }
     let at = &publish.environment;
     let request = write::request(at, document, options, &publish.retry);
-    let response = write::send(&client, request, KEEPS).await.map_err(|error| {
+    let response = write::send(&client, request).await.map_err(|error| {
         let dry = if publish.validate_only { " --validate-only" } else { "" };
         let as_text = format!(
             "run: meridian publish {} {} --format text{dry}",
@@ -225,12 +223,7 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
         options.set_mode(Mode::DryRun);
     }
     let request = write::request(&environment, What::Rollback(target), options, &retry);
-    let keeps = if to.is_some() {
-        KEEPS
-    } else {
-        "leaves what is pinned as it is, and goes one version further back"
-    };
-    let response = write::send(client, request, keeps).await?;
+    let response = write::send(client, request).await?;
     let kind = if dry_run { ChangeKind::RollbackDryRun } else { ChangeKind::Rollback };
     let change = Change::written(kind, &environment, response);
     glance_at_queue(client, &environment, output).await;
@@ -260,7 +253,7 @@ pub(crate) struct Change {
     /// The document was served already, so the release is the existing one.
     unchanged: bool,
     warnings: Vec<FindingView>,
-    /// Of the changed objects, in a dry run and for a rollback.
+    /// Of the changed objects.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     descriptions: Vec<String>,
     /// The pins that the write meets.

@@ -2,6 +2,7 @@
 
 mod abort;
 mod check;
+pub(crate) mod definition;
 pub(crate) mod goal;
 pub(crate) mod judgement;
 pub(crate) mod laggard;

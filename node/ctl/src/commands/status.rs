@@ -4,7 +4,6 @@
 
 pub(super) mod histories;
 pub(super) mod outlook;
-mod unguarded;
 
 use std::io::{self, Write};
 use std::time::Duration;
@@ -137,8 +136,7 @@ async fn overview(client: &Client, status: Status) -> Overview {
     let (environments, mirrors, described) =
         tokio::join!(environments::glance(client, None), mirrors, described);
     let outlook = described.ok().and_then(Result::ok).map(Outlook::from);
-    let unguarded_switches = unguarded::glance(client, &environments).await;
-    Overview { status, environments, unguarded_switches, mirrors, outlook }
+    Overview { status, environments, mirrors, outlook }
 }
 
 pub(super) fn status_error(error: Error) -> CommandError {
@@ -159,8 +157,6 @@ struct Overview {
     /// Those with pins or queued changes. They do not make the cluster unhealthy.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     environments: Vec<Environment>,
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    unguarded_switches: Vec<unguarded::Switch>,
     /// Those that need an operator. The cluster is healthy without them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mirrors: Vec<mirror::status::Mirror>,
@@ -223,7 +219,6 @@ impl View for Overview {
             status.placement.text(now_ms, to)?;
         }
         environments::write_counts(&self.environments, now_ms, to)?;
-        unguarded::write(&self.unguarded_switches, now_ms, to)?;
         writeln!(to, "cluster {}, answered by node {}", clean(&status.cluster_id), status.answered_by)
     }
 }

@@ -1,10 +1,11 @@
 //! What the commands that send a write share: its request, and the options and hints about pins.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use clap::Args;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Document, Options, WriteRequest, WriteResponse};
-use meridian_client::proto::documents::REST;
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, Error};
 
@@ -18,14 +19,12 @@ use crate::text::shell_word;
 /// A longer line is no longer read before it is pasted.
 const MAX_IDS_IN_HINT: usize = 10;
 
-pub(super) const POLICY_ONLY_HINT: &str = "a policy-only token cannot undo a pinned change";
-
 #[derive(Clone, Debug, Args)]
 pub struct PinArgs {
-    /// Overwrite the protected change of this flag, such as a kill switch. May be repeated
+    /// Undo the protected change of this flag or list, even a kill switch. May be repeated
     #[arg(long, value_name = "ID")]
     pub over: Vec<String>,
-    /// Leave all protected flags as they are now, and publish the rest
+    /// Leave what was changed outside the file as it is, and publish the rest
     #[arg(long)]
     pub keep_pins: bool,
 }
@@ -63,91 +62,71 @@ pub(super) fn document(format: DocumentFormat, content: Bytes) -> What {
     What::Document(document)
 }
 
-/// Sends a document or a rollback. A refusal by pins offers only what the token may do.
-pub(super) async fn send(
-    client: &Client,
-    request: WriteRequest,
-    keep_pins_does: &str,
-) -> Result<WriteResponse, CommandError> {
+/// The way past pins for a policy-only token, which cannot override them.
+pub(super) fn ask_a_colleague<'a>(at: &str, ids: impl Iterator<Item = &'a str>) -> String {
+    let ids: BTreeSet<_> = ids.collect();
+    let named: Vec<_> = ids.into_iter().take(MAX_IDS_IN_HINT).map(shell_word).collect();
+    format!(
+        "a policy-only token cannot undo it, so ask a colleague to run `meridian pin remove {at} {} --reason TEXT`",
+        named.join(" ")
+    )
+}
+
+/// Sends a file or a rollback. A refusal by pins offers only what the token may do.
+pub(super) async fn send(client: &Client, request: WriteRequest) -> Result<WriteResponse, CommandError> {
+    let at = format!("{}/{}", request.project, request.environment);
+    let is_rollback = matches!(request.what, Some(What::Rollback(_)));
     let keeps_pins = request.options.as_ref().is_some_and(|options| options.keep_pins);
-    let written = client.write(request).await;
-    let is_unheld = written.as_ref().is_err_and(|error| has_finding(error, rule::STOP_UNFORCED));
-    // A text has no object that the leader could leave out.
-    let has_no_object =
-        matches!(&written, Err(Error::Refused { findings, .. }) if findings.iter().all(|it| it.path == REST));
-    let keep = if keeps_pins || is_unheld || has_no_object {
-        String::new()
-    } else {
-        format!("--keep-pins {keep_pins_does}; ")
-    };
-    match written {
-        Err(error)
-            if has_finding(&error, rule::PIN_STOPS)
-                && operators::own(client).await.is_ok_and(|own| own.policy_only) =>
-        {
-            Err(CommandError::from(error).hint(format!("{keep}{POLICY_ONLY_HINT}")))
+    let is_list = matches!(request.what, Some(What::List(_)));
+    let error = match client.write(request).await {
+        Ok(response) => return Ok(response),
+        // `list set` sends another difference each time, so it has no request id to repeat.
+        Err(error @ Error::Unknown { .. }) if is_list => {
+            let hint = "the change may have been made; it is safe to repeat the command";
+            return Err(CommandError::from(error).hint(hint));
         }
-        written => written.map_err(|error| with_pin_hint(error, &keep)),
-    }
-}
-
-fn has_finding(error: &Error, rule: &str) -> bool {
-    matches!(error, Error::Refused { findings, .. } if findings.iter().any(|finding| finding.rule == rule))
-}
-
-/// Gives a refusal by pins the options that get past them. They end the line, so that they are easy to paste.
-/// `keep` is empty if the write has `--keep-pins` already, or if that would not help.
-fn with_pin_hint(error: Error, keep: &str) -> CommandError {
-    let Error::Refused { reason, findings, .. } = &error else { return error.into() };
+        Err(error) => error,
+    };
+    let Error::Refused { reason, findings, .. } = &error else { return Err(error.into()) };
     let stops = findings.iter().filter(|finding| finding.rule == rule::PIN_STOPS);
-    let mut ids: Vec<_> = stops.map(|finding| finding.path.as_str()).collect();
-    ids.sort_unstable();
-    ids.dedup();
-    let hint = match ids.len() {
-        0 => return error.into(),
-        _ if reason == reason::REVERTED_BEFORE && keep.is_empty() => {
-            "to publish what was rolled back, add: --again".to_owned()
-        }
-        _ if reason == reason::REVERTED_BEFORE => {
-            "--keep-pins leaves out what was rolled back; to serve it again, add: --again".to_owned()
-        }
-        1..=MAX_IDS_IN_HINT => {
-            let over: String = ids.iter().map(|id| format!(" --over {}", shell_word(id))).collect();
-            format!("{keep}to undo the pinned change and any kill switch on it, add:{over}")
-        }
-        _ => format!(
-            "{keep}to undo the pinned changes and kill switches, add --over ID for each object, or end the pins with \
-             `meridian pin remove PROJECT/ENV ID --reason TEXT`"
-        ),
+    let ids: BTreeSet<_> = stops.map(|finding| finding.path.as_str()).collect();
+    if ids.is_empty() {
+        return Err(error.into());
+    }
+    let is_unheld = findings.iter().any(|finding| finding.rule == rule::STOP_UNFORCED);
+    // The leader can keep only single objects.
+    let can_keep = !keeps_pins && !is_unheld && ids.iter().all(|id| id.contains('/'));
+    let keep = if can_keep { ", or add --keep-pins to publish only the rest" } else { "" };
+    let undo = if operators::own(client).await.is_ok_and(|own| own.policy_only) {
+        ask_a_colleague(&at, ids.into_iter())
+    } else {
+        overrides(&ids, reason == reason::REVERTED_BEFORE)
     };
-    CommandError::from(error).hint(hint)
+    let fix =
+        if reason == reason::REVERTED_BEFORE { "correct the file" } else { "copy the change into the file" };
+    let hint = if is_rollback { undo } else { format!("{fix}{keep}; {undo}") };
+    Err(CommandError::from(error).hint(hint))
+}
+
+/// The options that get past pins. They end the line, so that they are easy to paste.
+fn overrides(ids: &BTreeSet<&str>, is_take_back: bool) -> String {
+    if is_take_back {
+        "to serve what was rolled back, add: --again".to_owned()
+    } else if ids.len() <= MAX_IDS_IN_HINT {
+        let over: String = ids.iter().map(|id| format!(" --over {}", shell_word(id))).collect();
+        format!("to undo it and any kill switch on it, add:{over}")
+    } else {
+        "to undo the changes, add --expect-version with the newest version, or --over ID for each".to_owned()
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use meridian_client::proto::admin::Finding;
-
     use super::*;
 
     #[test]
-    fn pin_hint_names_each_object_once_and_quoted() {
-        for (reason, rule, ids, end) in [
-            (
-                "object-conflict",
-                "pin/stops",
-                &["gate/a", "gate/b c;", "gate/a"][..],
-                "add: --over gate/a --over 'gate/b c;'",
-            ),
-            ("reverted-before", "pin/stops", &["gate/a"], "add: --again"),
-            ("object-conflict", "objects/conflict", &["gate/a"], "and redo the edit"),
-        ] {
-            let finding = |id: &&str| Finding { path: (*id).into(), rule: rule.into(), ..Finding::default() };
-            let findings = ids.iter().map(finding).collect();
-            let error =
-                Error::Refused { reason: reason.into(), message: "no".into(), findings, current_version: 0 };
-            assert!(!with_pin_hint(error.clone(), "").text().contains("--keep-pins"));
-            let text = with_pin_hint(error, "keeps").text();
-            assert!(text.ends_with(end), "{text}");
-        }
+    fn override_quotes_each_id() {
+        let text = overrides(&["gate/a", "gate/b c;"].into(), false);
+        assert!(text.ends_with("add: --over gate/a --over 'gate/b c;'"), "{text}");
     }
 }

@@ -2,11 +2,10 @@
 
 use std::collections::{BTreeSet, HashMap, HashSet};
 
+use meridian_model::Shown;
 use meridian_model::id_list::IdListName;
-use meridian_model::{Format, Shown};
 
 use crate::findings::{Finding, rule};
-use crate::formats::change::changed_types_of_indexed;
 use crate::formats::{self, Options};
 use crate::objects::{Connection, Index, Type};
 
@@ -14,7 +13,7 @@ use crate::objects::{Connection, Index, Type};
 const MAX_FINDINGS: usize = 10;
 
 /// The faults that `new` has beyond those of `old`, so that an old fault blocks no change of another flag.
-pub fn new_faults(old: &Index, new: &Index) -> Vec<Finding> {
+pub(crate) fn new_faults(old: &Index, new: &Index) -> Vec<Finding> {
     let faults = |index: &Index| {
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
         formats::check_with(index.format(), index.document(), options).unwrap_or_default().faults
@@ -31,22 +30,16 @@ pub fn new_faults(old: &Index, new: &Index) -> Vec<Finding> {
     added.take(MAX_FINDINGS).map(as_fault).collect()
 }
 
-/// Typed SDKs give the application's default for a value of another type. Plain JSON has no such SDK.
-pub fn new_types(old: &Index, new: &Index) -> Vec<Finding> {
-    if new.format() == Format::Json {
-        return Vec::new();
-    }
-    changed_types_of_indexed(old, new).iter().map(as_fault).collect()
-}
-
 /// One finding for each missing ID list to which `new` adds a reference. Its path is the list's id.
-pub fn missing_lists(old: &Index, new: &Index, id_lists: &[IdListName]) -> Vec<Finding> {
+pub(super) fn missing_lists(old: &Index, new: &Index, id_lists: &[IdListName]) -> Vec<Finding> {
     let existing: HashSet<_> = id_lists.iter().map(|name| Type::List.id(name.as_str())).collect();
     let mut told = BTreeSet::new();
+    let to_lists = old.references().iter().filter(|reference| reference.connection == Connection::List);
+    let known: HashSet<_> = to_lists.map(|reference| (&reference.from, &reference.to)).collect();
     let added = new.references().iter().filter(|reference| {
         reference.connection == Connection::List
             && !existing.contains(&reference.to)
-            && old.references_from(&reference.from).iter().all(|known| known.to != reference.to)
+            && !known.contains(&(&reference.from, &reference.to))
             && told.insert(&reference.to)
     });
     let finding = added.map(|reference| {
@@ -59,6 +52,6 @@ pub fn missing_lists(old: &Index, new: &Index, id_lists: &[IdListName]) -> Vec<F
     finding.take(MAX_FINDINGS).collect()
 }
 
-fn as_fault(finding: &Finding) -> Finding {
+pub(super) fn as_fault(finding: &Finding) -> Finding {
     Finding { rule: rule::CHANGE_FAULT, ..finding.clone() }
 }

@@ -8,7 +8,6 @@ use meridian_model::Shown;
 
 use super::Change;
 use crate::findings::{Finding, rule};
-use crate::formats::change::changed_types_of_indexed;
 use crate::formats::{self, Options, dialect, slips};
 use crate::json::path::Path;
 use crate::json::text::rewrite_entries;
@@ -16,7 +15,6 @@ use crate::json::{Kind, Node, find};
 use crate::objects::stop::{SafeValue, has_record};
 use crate::objects::{Connection, Id, Index, ObjectError, REST, Reference, Type};
 use crate::rules;
-use crate::stops::removed_safe_values;
 
 /// Further objects are only counted, so that the answer stays small.
 const MAX_OPENS: usize = 100;
@@ -53,7 +51,7 @@ pub fn check(
         Change::Switch(true) | Change::Resume(_) => {
             old.get(id).is_some_and(|object| has_record(Node::of(old.source(object))))
         }
-        Change::Switch(false) | Change::Stop | Change::Force(_) => false,
+        Change::Switch(false) | Change::Disable | Change::Stop | Change::Force(_) => false,
         Change::Put(_) | Change::Merge(_) | Change::Reword(_) | Change::Delete | Change::AsIn(_) => true,
     };
     let written = changes.iter().filter(|(id, change)| is_written(id, change) && old.differs(&new, id));
@@ -69,11 +67,6 @@ pub fn check(
         warnings = found?;
         warnings.extend(rules::warnings(old, &new, &written, &warnings));
         warnings.extend(lookalikes(old, &new, &written));
-        warnings.extend(removed_safe_values(old, &new));
-        let mut types = changed_types_of_indexed(old, &new);
-        // A rule of the format says more about the same place.
-        types.retain(|found| warnings.iter().all(|known| known.path != found.path));
-        warnings.extend(types);
     }
     warnings.extend(opens(old, &new, changes));
     Ok((new, warnings))

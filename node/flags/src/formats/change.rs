@@ -10,7 +10,7 @@ use crate::objects::Type;
 
 mod types;
 
-pub use types::{changed_types, changed_types_of_indexed, has_typed_values};
+pub use types::changed_types;
 
 /// The rules whose findings an operator accepts, each by the last part of its name.
 #[derive(Clone, Debug, Default)]

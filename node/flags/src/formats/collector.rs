@@ -15,7 +15,6 @@ pub(super) struct Findings<'a> {
     pub(super) options: Options<'a>,
     /// The member of a schema that is being checked. Equal messages about two members are two causes.
     pub(super) field: &'static str,
-    pub(super) has_safe_values: bool,
     concerns: &'a dyn Fn(&Path<'_>) -> bool,
     faults: Vec<Finding>,
     causes: Vec<Cause>,
@@ -36,7 +35,6 @@ impl<'a> Findings<'a> {
             options,
             concerns,
             field: "",
-            has_safe_values: false,
             faults: Vec::new(),
             causes: Vec::new(),
             by_rule: BTreeMap::new(),
@@ -109,6 +107,6 @@ impl<'a> Findings<'a> {
         });
         let mut findings: Vec<_> = kept.chain(more).collect();
         findings.sort_by_key(|finding| finding.severity == Severity::Warning);
-        Report { findings, faults: self.faults, has_safe_values: self.has_safe_values, ..Report::default() }
+        Report { findings, faults: self.faults, ..Report::default() }
     }
 }

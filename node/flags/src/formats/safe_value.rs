@@ -33,8 +33,7 @@ pub(super) fn parse(text: &str) -> Option<SafeValue> {
 /// Warns of each safe value that its flag cannot give.
 pub(super) fn check(format: Format, root: Node<'_>, findings: &mut Findings) {
     // Spares most documents a second reading.
-    findings.has_safe_values = root.text().contains(SAFE_VALUE);
-    if !findings.has_safe_values {
+    if !root.text().contains(SAFE_VALUE) {
         return;
     }
     for of_type in format.types() {

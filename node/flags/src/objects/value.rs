@@ -23,6 +23,15 @@ const MAX_COMPARED_BYTES: usize = 64 << 20;
 /// A value for people ends after this length.
 const MAX_SHOWN_BYTES: usize = 120;
 
+/// Whether words about an object may reveal its values.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Values {
+    Shown,
+    /// For a chat. Each value other than true and false is called by the name of its variant, and of the values in
+    /// conditions only countries appear.
+    Hidden,
+}
+
 /// The canonical JSON of an object, with its conditions in place. `None` if the document lacks it.
 #[derive(Debug, PartialEq, Eq)]
 pub struct ObjectValue(pub(crate) Option<String>);
@@ -167,19 +176,44 @@ pub fn changed_values(old: &Index, new: &Index, id: &str) -> [String; 2] {
     sides.map(|side| side.into_iter().chain(more.clone()).collect::<Vec<_>>().join(", "))
 }
 
-/// The paths of the first members that differ, without their values. `None` if the object differs only as a whole.
-pub(crate) fn changed_members(old: &Index, new: &Index, id: &str) -> Option<String> {
+/// The first fields that differ: `timeout 800 → 900`, or without values `timeout changed`. `None` if nothing can be named.
+pub(crate) fn changed_members(old: &Index, new: &Index, id: &str, values: Values) -> Option<String> {
     const MAX_NAMED: usize = 3;
+    let is_shown = values == Values::Shown;
     let [before, after] = [old, new].map(|index| ObjectValue::of(index, id));
     let mut named = Vec::new();
     let mut others = 0;
-    visit([before.root(), after.root(), None], &mut Vec::new(), &mut |path, _| match path {
-        [] => {}
-        _ if named.len() == MAX_NAMED => others += 1,
-        _ => named.push(Shown(&path.join(".")).to_string()),
+    visit([before.root(), after.root(), None], &mut Vec::new(), &mut |path, [was, is, _]| {
+        let name = Shown(&path.join(".")).to_string();
+        let change = || {
+            let [was, is] = [was, is].map(|value| value.map_or("absent", Node::text));
+            let [was, is] = from_first_difference(was, is);
+            format!("{was} → {is}")
+        };
+        match path {
+            _ if named.len() == MAX_NAMED => others += 1,
+            [] if is_shown => named.push(change()),
+            [] => {}
+            _ if is_shown => named.push(format!("{name} {}", change())),
+            _ => named.push(name),
+        }
     });
     let more = if others > 0 { format!(" and {others} more") } else { String::new() };
-    (!named.is_empty()).then(|| named.join(", ") + &more)
+    let verb = if is_shown { "" } else { " changed" };
+    (!named.is_empty()).then(|| named.join(", ") + &more + verb)
+}
+
+/// Shortens two values so that the place in which they differ still shows.
+fn from_first_difference(old: &str, new: &str) -> [String; 2] {
+    const CONTEXT_BYTES: usize = 30;
+    let common = old.bytes().zip(new.bytes()).take_while(|(old, new)| old == new).count();
+    let start = if common + CONTEXT_BYTES > MAX_SHOWN_BYTES { common - CONTEXT_BYTES } else { 0 };
+    let start = old.floor_char_boundary(start);
+    [old, new].map(|text| {
+        let end = text.floor_char_boundary(start + MAX_SHOWN_BYTES);
+        let [before, after] = [start > 0, end < text.len()].map(|is_cut| if is_cut { "…" } else { "" });
+        format!("{before}{}{after}", &text[start..end])
+    })
 }
 
 /// What a release did to an object that differs between the two documents.
@@ -227,10 +261,10 @@ pub fn with_change(document: &Index, old: &Index, new: &Index, changed: &[Change
 }
 
 /// The values at one path of an old object, a new one, and a third one that is only looked at.
-type Values<'a> = [Option<Node<'a>>; 3];
+type Sides<'a> = [Option<Node<'a>>; 3];
 
 /// Calls `found` for each field in which the old and the new object differ, and for each map whose order differs.
-fn visit(values: Values<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[String], Values<'_>)) {
+fn visit(values: Sides<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[String], Sides<'_>)) {
     let [old, new, _] = values;
     if old.map(Node::text) == new.map(Node::text) {
         return;
@@ -241,7 +275,7 @@ fn visit(values: Values<'_>, path: &mut Vec<String>, found: &mut dyn FnMut(&[Str
     } else if first_swap(old, new).is_some() {
         found(path, values);
     }
-    let mut members = BTreeMap::<Cow<'_, str>, Values<'_>>::new();
+    let mut members = BTreeMap::<Cow<'_, str>, Sides<'_>>::new();
     for (position, value) in values.into_iter().enumerate() {
         for (key, member) in value.into_iter().flat_map(Node::members) {
             members.entry(key).or_default()[position] = Some(member);

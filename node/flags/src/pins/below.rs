@@ -1,8 +1,9 @@
-//! Shows take-backs and changes by hand the flags below their stops, because a resume serves those (ADR 0039).
+//! Shows take-backs and edits the flags below their stops, because a resume serves those (ADR 0039).
 //!
 //! Both sides of a comparison get the same switch, because the switch belongs to the stop.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use meridian_model::Version;
 use meridian_model::pin::{Cause, Numbered, Pin};
@@ -16,12 +17,12 @@ use crate::stops::Resumption;
 /// The documents of a whole write, without the stops of objects that have other pins.
 pub(super) struct Below {
     objects: BTreeSet<Id>,
-    pub(super) served: Vec<Index>,
+    pub(super) served: Vec<Arc<Index>>,
     pub(super) next: Index,
 }
 
 impl Below {
-    /// `stopped` says how the write has each flag whose stop stays. `None` if no stop covers a pin.
+    /// `stopped` says how the write has each stopped flag. `None` if no stop covers a pin.
     pub(super) fn new(
         pins: &[Numbered],
         stopped: &[(Id, Published)],
@@ -34,7 +35,7 @@ impl Below {
         let flags: BTreeMap<_, _> = flags.cloned().collect();
         Some(Self {
             objects: flags.keys().map(|id| object_of(next, id)).collect(),
-            served: served.iter().map(|served| lift(served, &flags)).collect::<Option<_>>()?,
+            served: served.iter().map(|served| lift(served, &flags).map(Arc::new)).collect::<Option<_>>()?,
             next: lift(next, &flags)?,
         })
     }
@@ -91,7 +92,7 @@ fn lift(document: &Index, flags: &BTreeMap<Id, Published>) -> Option<Index> {
         .map(|(id, published)| {
             // A resume deletes a stub with either switch.
             let published = if *published == Published::Off { Published::Off } else { Published::On };
-            (id.clone(), Change::Resume(Resumption { published, before: None }))
+            (id.clone(), Change::Resume(Resumption::of(published)))
         })
         .collect();
     document.edited(edits::edit(document, &resumes).ok()?).ok()

@@ -2,29 +2,26 @@
 //!
 //! Stops come first, because they change the document. `hits` then has the rules of the other pins.
 
+use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_model::bounds::MAX_PINS;
-use meridian_model::facts::Origin;
-use meridian_model::pin::{Cause, Numbered, Pin, PinMode, names};
+use meridian_model::facts::{ChangedId, Origin};
+use meridian_model::pin::{Cause, Numbered, Pin, names};
 use meridian_model::published::Published;
 use meridian_model::queue::Intent;
 use meridian_model::{Format, Version};
 
-use super::below::{Below, StepsBelow, last_published};
-use super::hits::{id_in, outlasts_stop, returns_in_write};
-use super::stops::{Stops, held, in_force, is_dormant, remade, stop_of};
-use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer, planted};
-use crate::edits::{self, Change};
-use crate::formats::Options;
+use super::below::{StepsBelow, last_published};
+use super::hits::outlasts_stop;
+use super::keep::{edited, meet};
+use super::stops::{Stops, held, in_force, is_dormant, only_stops, remade, stop_of};
+use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer, lifted, planted};
+use crate::edits::Change;
 use crate::objects::nested::is_displaced;
 use crate::objects::{Id, Index, SafeValue, changed_ids};
-use crate::stops::{Stop, has_stop_record, is_inverted, published_in};
-
-/// What is kept can meet another pin: the switch may give an object that was taken back, and the settled object may have
-/// the switch on.
-const KEEP_ROUNDS: usize = 3;
+use crate::stops::{Stop, differs_only_in_switch, has_stop_record, is_inverted, published_in};
 
 pub enum Write<'a> {
     Document(WholeWrite<'a>),
@@ -46,8 +43,6 @@ pub struct WholeWrite<'a> {
     /// The cause of the pins that the write makes, if it makes any.
     pub makes: Option<Cause>,
     pub maker: &'a Maker,
-    /// The document that a kept object comes from.
-    pub keeps_from: Option<&'a Arc<Index>>,
 }
 
 /// An object that a write names.
@@ -55,6 +50,8 @@ pub struct Named {
     pub id: Id,
     pub intent: Intent,
     pub is_rollback: bool,
+    /// The write changes nothing of it but the switch.
+    pub is_switch: bool,
     pub maker: Maker,
 }
 
@@ -70,12 +67,6 @@ pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
     if !planted("stop-moves-in-silence") {
         ruling.find_other_items(pins, &steps);
     }
-    // A reminder says nothing that the pin itself says too.
-    let told: BTreeSet<_> =
-        ruling.hits.iter().filter(|hit| !hit.pin.is_reminder).map(|hit| hit.pin.id.clone()).collect();
-    for hit in ruling.hits.iter_mut().filter(|hit| hit.pin.is_reminder && told.contains(&hit.pin.id)) {
-        hit.effect = Effect::Adopted;
-    }
     ruling
 }
 
@@ -86,10 +77,13 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         if writer.takes_rollout_back() {
             return Ruling::default();
         }
-        let hits = writer.binding_stops(&stops).into_iter().map(|(number, pin)| PinHit {
-            number,
-            effect: if writer.overrides(&pin) { Effect::Overridden } else { Effect::Stops },
-            pin,
+        // Nothing shows that a document without an index has what is pinned.
+        let bound =
+            pins.iter().filter(|(_, pin)| pin.stop.is_some() || writer.is_file() && !pin.is_of_list());
+        let hits = bound.filter_map(|(number, pin)| {
+            let is_stopped = pin.stop.is_some() && !writer.overrides(pin);
+            let effect = if is_stopped { Effect::Stops } else { writer.if_undone(pin)? };
+            Some(PinHit { number: *number, pin: pin.clone(), effect })
         });
         return Ruling { hits: hits.collect(), ..Ruling::default() };
     };
@@ -121,9 +115,7 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         let stop = in_force.get(&pin.id).filter(|stop| !displaces(writer, &served, sent, &pin.id, stop));
         if *effect != Effect::Kept || stop.is_some_and(|stop| stop.holds_in(&next, &pin.id)) {
             return true;
-        } else if stop.is_some_and(|stop| stop.misses(&next, &pin.id))
-            || waits_for_flag(writer, &served, sent, pin)
-        {
+        } else if stop.is_some_and(|stop| stop.misses(&next, &pin.id)) || waits_for_flag(&served, sent, pin) {
             ruling.without_flag.push(pin.clone());
             return false;
         }
@@ -133,9 +125,8 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     });
     // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
     let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
-    let stopped: Vec<_> =
-        ruling.published.iter().filter(|(id, _)| in_force.get(id).is_some()).cloned().collect();
-    let mut hits = judge_other_pins(writer, &others, &stopped, write, &mut next);
+    let mut hits = meet(writer, &others, &ruling.published, write.served, &mut next);
+    meet_disablings_below_stops(writer, pins, write, &mut ruling.published, &mut hits);
     // A resume must not delete a flag that a pin has kept.
     for (id, published) in ruling.published.iter_mut().filter(|(_, it)| *it == Published::Absent) {
         if hits.iter().any(|hit| hit.effect == Effect::Kept && hit.pin.id == *id)
@@ -145,7 +136,9 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         }
     }
     // The files have not adopted what a stop has put in.
-    hits.retain(|hit| hit.effect != Effect::Adopted || in_force.get(&hit.pin.id).is_none());
+    hits.retain(|PinHit { pin, effect, .. }| {
+        *effect != Effect::Adopted || pin.cause == Cause::ByHand || in_force.get(&pin.id).is_none()
+    });
 
     if writer.origin == Origin::Abort {
         ruling.guarded = guarded(writer, stop_hits.iter().filter(|hit| hit.effect == Effect::Undone));
@@ -160,39 +153,68 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
 
     if let Some(newest) = served.last() {
         let changed = changed_ids(newest, &next);
-        let mut ids: BTreeSet<_> = changed.iter().map(|changed| changed.id.clone()).collect();
-        if let [settled, _] = served[..] {
-            let is_pinned = write.makes.is_some() || writer.reminds(write.maker);
-            ids.extend(is_pinned.then(|| changed_ids(settled, &next)).into_iter().flatten().map(|it| it.id));
-        }
-        let steps: Vec<_> = served.iter().map(|old| Step { old, new: &next }).collect();
-        let below = write.makes.map(|_| StepsBelow::new(&stops, &steps));
-        let below = below.as_ref().map_or_else(Vec::new, StepsBelow::steps);
-        for id in &ids {
-            match write.makes {
-                Some(cause) => ruling.new.add_fields(write.maker, cause, id, &below),
-                None if writer.reminds(write.maker) => ruling.new.add_reminder(write.maker, id, &steps),
-                None => {}
-            }
-        }
-        // Beside changed values, another order is mostly the work of a formatter. A mirror cannot keep an order.
-        if let Some(cause) = write.makes
-            && ids.is_empty()
-            && writer.pinning.mirror.is_none()
-            && !planted("order-is-not-pinned")
-        {
-            ruling.new.add_order(write.maker, cause, &steps);
+        if let Some(cause) = write.makes {
+            pin_document(writer, pins, write, cause, &changed, &next, &mut ruling);
         }
         ruling.changed = Some(changed);
     }
-    if writer.has_stops && writer.origin != Origin::Mirror {
-        let has_reminder = |id: &Id| pins.iter().any(|(_, pin)| pin.is_reminder && pin.id == *id);
-        let is_off = |id: &Id| next.get(id).is_some_and(|object| object.enabled == Some(false));
-        let adopted = hits.iter().filter(|hit| hit.effect == Effect::Adopted).map(|hit| &hit.pin);
-        let switches = adopted.filter(|pin| pin.is_emergency && pin.has_switch() && is_off(&pin.id));
-        switches.filter(|pin| !has_reminder(&pin.id)).for_each(|pin| ruling.new.remember(pin));
-    }
     Ruling { hits, kept: (!Arc::ptr_eq(sent, &next)).then_some(next), ..ruling }
+}
+
+/// A stop hides that a document has a disabled flag on, and its resume would then enable that flag.
+fn meet_disablings_below_stops(
+    writer: &Writer,
+    pins: &[Numbered],
+    write: &WholeWrite<'_>,
+    published: &mut [(Id, Published)],
+    hits: &mut Vec<PinHit>,
+) {
+    let is_on = |document: &Index, id: &Id| document.get(id).and_then(|flag| flag.enabled);
+    let Some((newest, sent)) = write.served.last().zip(write.sent.as_ref()) else { return };
+    let below = LazyCell::new(|| lifted(newest, Version::MAX, pins).ok());
+    for (number, pin) in pins.iter().filter(|(_, pin)| pin.is_disabling()) {
+        let Some((id, state @ Published::On)) = published.iter_mut().find(|(id, _)| *id == pin.id) else {
+            continue;
+        };
+        let is_enabled = is_on(sent, id) == Some(true)
+            && below.as_ref().is_some_and(|below| is_on(below, id) == Some(false));
+        let Some(mut effect) = (if is_enabled { writer.if_undone(pin) } else { None }) else { continue };
+        if effect == Effect::Stops && writer.repairs() {
+            (*state, effect) = (Published::Off, Effect::Kept);
+        }
+        hits.retain(|hit| hit.number != *number);
+        hits.push(PinHit { number: *number, pin: pin.clone(), effect });
+    }
+}
+
+/// Makes the pins of a take-back, or of a publish beside a source. `changed` compares `next` with the newest document.
+fn pin_document(
+    writer: &Writer,
+    pins: &[Numbered],
+    write: &WholeWrite<'_>,
+    cause: Cause,
+    changed: &[ChangedId],
+    next: &Index,
+    ruling: &mut Ruling,
+) {
+    let mut ids: BTreeSet<_> = changed.iter().map(|changed| changed.id.clone()).collect();
+    if let [settled, _] = write.served {
+        ids.extend(changed_ids(settled, next).into_iter().map(|changed| changed.id));
+    }
+    let steps: Vec<_> = write.served.iter().map(|old| Step { old, new: next }).collect();
+    let below = StepsBelow::new(pins, &steps);
+    let below = below.steps();
+    for id in &ids {
+        ruling.new.add_fields(write.maker, cause, id, &below);
+    }
+    // Beside changed values, another order is mostly the work of a formatter. A mirror cannot keep an order.
+    if ids.is_empty() && writer.pinning.mirror.is_none() && !planted("order-is-not-pinned") {
+        ruling.new.add_order(write.maker, cause, &steps);
+    }
+    // Each pin of a text stands for the lines that its own release has changed.
+    if !next.format().is_opaque() {
+        ruling.new.replace_earlier(pins);
+    }
 }
 
 /// Whether a write puts something else at the path of a nested stop. A write that goes back may do that.
@@ -214,11 +236,9 @@ fn is_handed_over(writer: &Writer, stops: &[Numbered], served: &[&Index], sent: 
 }
 
 /// Whether a stop lets a document without its flag pass, because regions serve such a document already.
-fn waits_for_flag(writer: &Writer, served: &[&Index], sent: &Index, pin: &Pin) -> bool {
+fn waits_for_flag(served: &[&Index], sent: &Index, pin: &Pin) -> bool {
     let is_served = served.iter().any(|it| it.format() == sent.format() && it.counterpart(&pin.id).is_none());
-    writer.pinning.mode != PinMode::Warn
-        && sent.counterpart(&pin.id).is_none()
-        && (sent.is_foreign(&pin.id) && is_served || is_dormant(served, pin))
+    sent.counterpart(&pin.id).is_none() && (sent.is_foreign(&pin.id) && is_served || is_dormant(served, pin))
 }
 
 /// The objects that `next` switches on although a mirror has them off. A write that repairs gets them switched off.
@@ -241,7 +261,7 @@ fn keep_off_at_source(
     };
     if writer.repairs() {
         let switches: Vec<_> = ids.iter().map(switch).collect();
-        if let Some(switched) = edited(next, &switches) {
+        if let Some((switched, _warnings)) = edited(next, &switches) {
             *next = Arc::new(switched);
         }
     }
@@ -250,13 +270,9 @@ fn keep_off_at_source(
 
 /// What a document does to each stop, and the stops that stay.
 fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Index) -> (Vec<PinHit>, Stops) {
-    let as_switches = writer.hits_of_document(pins, served, sent);
-    let mode = writer.pinning.mode;
     let (mut hits, mut staying) = (Vec::new(), Stops::default());
     for (number, pin) in pins {
-        let as_switch = as_switches.iter().find(|hit| hit.number == *number).map(|hit| hit.effect);
-        let is_dormant = mode != PinMode::Warn && is_dormant(served, pin);
-        let lacks_value = served.is_empty() || is_dormant;
+        let lacks_value = served.is_empty() || is_dormant(served, pin);
         let stop = in_force(served, pin).or_else(|| if lacks_value { remade(sent, pin) } else { None });
         // A target that the rollout has added goes with it, and must not take the stop along.
         let goes_back = writer.takes_rollout_back() && !planted("abort-needs-the-added-target");
@@ -274,23 +290,20 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
             |stop: &Stop| stop.misses(sent, &pin.id) || displaces(writer, served, sent, &pin.id, stop);
         let misses = stop.as_deref().is_some_and(misses);
         let holds = !misses && stop.as_ref().is_some_and(|stop| stop.holds_in(sent, &pin.id));
-        let effect = match mode {
+        let effect = match &stop {
             // No region has it: it came with a rollout whose abort could not compare the documents.
-            _ if stop.is_none() && !lacks_value => Some(Effect::Adopted),
+            None if !lacks_value => Some(Effect::Adopted),
             _ if writer.overrides(pin) => Some(Effect::Overridden),
             _ if is_handed_over(writer, pins, served, sent, pin) => Some(Effect::Adopted),
-            _ if waits_for_flag(writer, served, sent, pin) => Some(Effect::Kept),
+            _ if waits_for_flag(served, sent, pin) => Some(Effect::Kept),
             // A source that had the flag off before the stop has decided nothing, and may still launch it.
             _ if holds && writer.origin == Origin::Mirror && !pin.was_off_at_source => Some(Effect::Adopted),
-            _ if misses && mode != PinMode::Warn => Some(Effect::Kept),
+            _ if misses => Some(Effect::Kept),
             // The flag goes with its rollout, and its stop waits until it returns.
             _ if writer.takes_rollout_back() && sent.counterpart(&pin.id).is_none() => None,
             // The settled document lacks only a stop that 0.6.0 has sent through the stages.
             _ if writer.takes_rollout_back() => (!holds).then_some(Effect::Undone),
-            PinMode::Warn if holds || !writer.keeps => as_switch,
-            _ if holds => None,
-            PinMode::Strict if as_switch == Some(Effect::Stops) && !writer.repairs() => as_switch,
-            PinMode::Default | PinMode::Strict | PinMode::Warn => Some(Effect::Kept),
+            _ => (!holds).then_some(Effect::Kept),
         };
         if effect == Some(Effect::Kept) || effect.is_none() && holds {
             staying.0.extend(stop.map(|stop| (pin.id.clone(), stop)));
@@ -298,65 +311,6 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
         hits.extend(effect.map(|effect| PinHit { number: *number, pin: pin.clone(), effect }));
     }
     (hits, staying)
-}
-
-/// Meets the pins that are no stops. A write that repairs gets their state into its document, instead of being refused.
-fn judge_other_pins(
-    writer: &Writer,
-    pins: &[Numbered],
-    stopped: &[(Id, Published)],
-    write: &WholeWrite<'_>,
-    next: &mut Arc<Index>,
-) -> Vec<PinHit> {
-    let served: Vec<_> = write.served.iter().map(Arc::as_ref).collect();
-    let mut below = Below::new(pins, stopped, &served, next);
-    let mut hits = writer.hits_below_stops(pins, &served, next, below.as_ref());
-    let mut stopping = Vec::new();
-    for _ in 0..if writer.repairs() { KEEP_ROUNDS } else { 0 } {
-        let Some(kept) = keep(&hits, write.keeps_from, next) else { break };
-        *next = Arc::new(kept);
-        stopping.extend(hits.into_iter().filter(|hit| hit.effect == Effect::Stops));
-        below = Below::new(pins, stopped, &served, next);
-        hits = writer.hits_below_stops(pins, &served, next, below.as_ref());
-    }
-    let kept_ids: BTreeSet<_> = stopping.iter().map(|hit| hit.pin.id.clone()).collect();
-    let numbers: BTreeSet<_> = stopping.iter().map(|hit| hit.number).collect();
-    hits.retain(|hit| {
-        // The files have not adopted what the leader has put in.
-        let is_put_in = hit.effect == Effect::Adopted && kept_ids.contains(&hit.pin.id);
-        // A kept object may differ from the one in a running rollout. That must not end the pin for which it is kept.
-        let is_kept_for = hit.pin.cause == Cause::ByHand && numbers.contains(&hit.number);
-        returns_in_write(next, below.as_ref(), &hit.pin) || !is_put_in && !is_kept_for
-    });
-    let kept = stopping.into_iter().map(|hit| PinHit { effect: Effect::Kept, ..hit });
-    // What the changed document does to a pin comes last, and so wins.
-    kept.chain(hits).map(|hit| (hit.number, hit)).collect::<BTreeMap<_, _>>().into_values().collect()
-}
-
-/// The document with the state of each pin that stops it. `None` if no pin does, or if that gives no valid document.
-fn keep(hits: &[PinHit], from: Option<&Arc<Index>>, next: &Index) -> Option<Index> {
-    let stopping = hits.iter().filter(|hit| hit.effect == Effect::Stops).map(|hit| &hit.pin);
-    let mut by_id = BTreeMap::<Id, Vec<_>>::new();
-    stopping.for_each(|pin| by_id.entry(id_in(next, pin)).or_default().push(pin));
-    let changes = by_id.iter().map(|(id, stopping)| {
-        let is_switch = stopping.iter().all(|pin| pin.cause == Cause::Off)
-            && next.get(id).is_some_and(|object| object.enabled.is_some());
-        let is_in_rules = stopping.iter().any(|pin| pin.is_in_rules());
-        let off = if is_in_rules { Change::Stop } else { Change::Switch(false) };
-        let change = if is_switch { off } else { Change::AsIn(from?.clone()) };
-        Some((id.clone(), change))
-    });
-    edited(next, &changes.collect::<Option<Vec<_>>>()?)
-}
-
-/// `None` without changes, or if they give no valid document.
-fn edited(next: &Index, changes: &[(Id, Change)]) -> Option<Index> {
-    if changes.is_empty() {
-        return None;
-    }
-    let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
-    let (kept, _warnings) = edits::check(next, changes, edits::edit(next, changes).ok()?, options).ok()?;
-    Some(kept)
 }
 
 fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[Named]) -> Ruling {
@@ -367,8 +321,8 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
         on: with_intent(&[Intent::On, Intent::Resume]),
         off: with_intent(&[Intent::Off, Intent::Stop]),
     };
-    let stops = writer.binding_stops(pins);
-    let others = pins.iter().filter(|(number, _)| stops.iter().all(|(stop, _)| stop != number));
+    let stops = only_stops(pins);
+    let others = pins.iter().filter(|(_, pin)| pin.stop.is_none());
     let (switches, fields): (Vec<_>, Vec<_>) = others.cloned().partition(|(_, pin)| pin.cause == Cause::Off);
     let below = StepsBelow::new(pins, steps);
     let below = below.steps();
@@ -441,8 +395,7 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
 
 /// The first of the `undone` kill switches that a colleague has made, and that binds the writer.
 fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a PinHit>) -> Option<Arc<Pin>> {
-    let mut switches = undone.map(|hit| &hit.pin).filter(|pin| pin.cause == Cause::Off);
-    switches.find(|pin| pin.principal != writer.principal && writer.is_guarded(pin)).cloned()
+    undone.map(|hit| &hit.pin).find(|pin| writer.is_guarded(pin)).cloned()
 }
 
 /// Makes the pins of a change of objects. Kill switches come first, so that a bound leaves out other objects.
@@ -459,30 +412,31 @@ fn pin_objects(
     let mut remaining = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
     let mut named = Vec::from_iter(named);
     named.sort_by_key(|named| (named.intent != Intent::Stop, named.intent != Intent::Off));
-    for Named { id, intent, maker, .. } in named {
+    for Named { id, intent, maker, .. } in &named {
         let is_changed = steps.iter().any(|step| step.old.differs(step.new, id));
-        let own = pins.iter().filter(|(_, pin)| {
-            pin.id == *id && pin.cause == Cause::Off && !pin.is_reminder && pin.principal == maker.principal
-        });
+        let own = pins
+            .iter()
+            .filter(|(_, pin)| pin.id == *id && pin.cause == Cause::Off && pin.principal == maker.principal);
         // A flag that is off already gets a pin too, unless the operator has made one that is as strong.
-        let is_pinned = |as_stop: bool| {
-            let mut own = own.clone().filter(|(_, pin)| pin.stop.is_some() || !as_stop);
+        let is_pinned = |is_alike: fn(&Pin) -> bool| {
+            let mut own = own.clone().filter(|(_, pin)| is_alike(pin));
             !is_changed
                 && own.any(|(_, pin)| pin.is_emergency >= maker.is_emergency && pin.ends_with.is_none())
         };
         let value = (*intent == Intent::Stop && writer.has_stops).then(|| one_value(id, steps)).flatten();
         match (intent, value) {
-            (_, Some(_)) if is_pinned(true) => {}
+            (_, Some(_)) if is_pinned(|pin| pin.stop.is_some()) => {}
             (_, Some(_)) if remaining == 0 => ruling.new.left_out.push(id.clone()),
             (_, Some(value)) => {
                 remaining -= 1;
-                ruling.new.add_switch(maker, id, Some(&value), steps);
+                ruling.new.add_stop(maker, id, Some(&value), steps);
                 if let Some(earlier) = stop_of(pins, id) {
                     ruling.new.continue_stop(earlier);
                 }
                 if ruling.new.left_out.last() != Some(id) {
-                    let upgraded =
-                        own.filter(|(number, _)| ruling.hits.iter().all(|hit| hit.number != *number));
+                    let upgraded = own.filter(|(number, pin)| {
+                        pin.is_of_stop() && ruling.hits.iter().all(|hit| hit.number != *number)
+                    });
                     let upgraded: Vec<_> = upgraded
                         .map(|(number, pin)| PinHit {
                             number: *number,
@@ -493,16 +447,24 @@ fn pin_objects(
                     ruling.hits.extend(upgraded);
                 }
             }
-            (Intent::Stop | Intent::Off, None) if is_pinned(false) || kept.contains(id) => {}
-            (Intent::Stop | Intent::Off, None) => ruling.new.add_switch(maker, id, None, steps),
-            // The flag is as the files have it again.
-            (Intent::Resume, None) => {}
-            _ if !is_changed => {}
-            _ if writer.pinning.source.is_some() => ruling.new.add_fields(maker, Cause::ByHand, id, below),
-            _ if writer.reminds(maker) => ruling.new.add_reminder(maker, id, steps),
-            _ => {}
+            (Intent::Stop, None) if is_pinned(|_| true) || kept.contains(id) => {}
+            (Intent::Off, None) if is_pinned(Pin::is_disabling) => {}
+            (Intent::Stop, None) => ruling.new.add_stop(maker, id, None, steps),
+            (Intent::Off, None) => ruling.new.add_disabling(maker, id, steps),
+            (_, None) => {}
         }
     }
+    for Named { id, intent, is_switch, maker, .. } in named {
+        let has_only_switch = || steps.iter().all(|step| differs_only_in_switch(step.old, step.new, id));
+        match intent {
+            _ if steps.iter().all(|step| !step.old.differs(step.new, id)) => {}
+            Intent::On if has_only_switch() => ruling.new.add_enabling(maker, id, steps),
+            // A switch-off has its pin, and a resume makes the flag as the files have it.
+            Intent::Stop | Intent::Off | Intent::Resume if *is_switch || has_only_switch() => {}
+            _ => ruling.new.add_fields(maker, Cause::ByHand, id, below),
+        }
+    }
+    ruling.new.replace_earlier(pins);
 }
 
 /// The value that all users get after these steps, if that is the same in each document of the flag's format.
@@ -515,8 +477,7 @@ fn one_value(id: &Id, steps: &[Step<'_>]) -> Option<SafeValue> {
 
 /// Whether an operator, and not the mirror, has set the switch of an object.
 pub fn is_switched_here(id: &Id, pins: &[Numbered]) -> bool {
-    pins.iter()
-        .any(|(_, pin)| pin.id == *id && pin.has_switch() && !pin.was_off_at_source && !pin.is_reminder)
+    pins.iter().any(|(_, pin)| pin.id == *id && pin.has_switch() && !pin.was_off_at_source)
 }
 
 /// The objects that are off in `off`, and on in `next`. An operator may switch on what an operator has switched off, and

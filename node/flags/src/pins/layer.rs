@@ -45,9 +45,7 @@ impl Layer<'_> {
         let changes: Vec<_> = changes
             .iter()
             .map(|(id, change)| match change {
-                Change::Force(stop) if !planted("one-stop-for-both-versions") => {
-                    (id.clone(), Change::Force(Arc::new(stop.in_version(served, id))))
-                }
+                Change::Force(stop) => (id.clone(), Change::Force(Arc::new(stop.in_version(served, id)))),
                 _ => (id.clone(), self.unmarked(id, change).unwrap_or_else(|| change.clone())),
             })
             .collect();
@@ -106,7 +104,10 @@ impl Layer<'_> {
                 && place(id).is_some_and(|place| rewritten.iter().any(|it| it.span.contains(&place)))
                 && !matches!(recorded(id), Some(Published::Absent | Published::Forced))
                 && keeps_switch(served);
-            let is_stated = matches!(change, Some(Change::Put(_) | Change::AsIn(_) | Change::Switch(_)));
+            let is_stated = matches!(
+                change,
+                Some(Change::Put(_) | Change::AsIn(_) | Change::Switch(_) | Change::Disable)
+            );
             if all.get(id).is_some() && (is_echo || is_hidden && !is_stated && keeps_switch(&base)) {
                 return recorded(id);
             }
@@ -181,8 +182,7 @@ fn lift<'a>(
     document: &Arc<Index>,
     flags: impl Iterator<Item = (&'a Id, Published)>,
 ) -> Result<Arc<Index>, ObjectError> {
-    let resume =
-        |(id, published): (&Id, _)| (id.clone(), Change::Resume(Resumption { published, before: None }));
+    let resume = |(id, published): (&Id, _)| (id.clone(), Change::Resume(Resumption::of(published)));
     let resumes = Vec::from_iter(flags.map(resume).collect::<BTreeMap<_, _>>());
     if resumes.is_empty() {
         return Ok(document.clone());

@@ -1,15 +1,15 @@
 //! Makes the pins of a write. A bound leaves objects unpinned, and the leader refuses the write if one is a stop.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::Shown;
 use meridian_model::audit::truncate;
 use meridian_model::bounds::{
-    MAX_AUDIT_TEXT_BYTES, MAX_NEW_PINS, MAX_NEW_PINS_BYTES, MAX_PINNED_FIELDS, MAX_PINNED_IDS,
+    MAX_AUDIT_TEXT_BYTES, MAX_HELD_IDS, MAX_NEW_PINS, MAX_NEW_PINS_BYTES, MAX_PINNED_FIELDS,
 };
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdListChange, IdListName};
-use meridian_model::pin::{Cause, Field, Pin, Pinned, StopValue};
+use meridian_model::pin::{ALL, Cause, Field, Numbered, Pin, Pinned, StopValue, ValueHash};
 use meridian_model::published::Timeline;
 
 use crate::formats::stopping;
@@ -42,6 +42,8 @@ pub struct Step<'a> {
 #[derive(Debug, Default)]
 pub struct NewPins {
     pub pins: Vec<Pin>,
+    /// The numbers of the earlier pins that the new ones make needless.
+    pub replaced: Vec<u64>,
     /// The objects that a bound left without a pin.
     pub left_out: Vec<Id>,
     size_bytes: usize,
@@ -49,15 +51,14 @@ pub struct NewPins {
 }
 
 impl NewPins {
-    /// Pins the switch of an object that is off after these steps, or its stop with this value.
-    pub fn add_switch(&mut self, maker: &Maker, id: &Id, value: Option<&SafeValue>, steps: &[Step<'_>]) {
+    /// Pins the stop of a flag. It has no value below state version 5.
+    pub fn add_stop(&mut self, maker: &Maker, id: &Id, value: Option<&SafeValue>, steps: &[Step<'_>]) {
         // The bound of an environment's pins limits the number of stops.
         let is_stop_that_fits = value.is_some() && self.has_bytes_left();
         if !is_stop_that_fits && !self.has_capacity(id) {
             return;
         }
-        let was = steps.iter().map(|step| switched_on(&self.read(step.old, id), id).hash_at(&[]));
-        let was = was.filter(Option::is_some).collect::<BTreeSet<_>>().into_iter().collect();
+        let was = self.forms_while_on(id, steps);
         let mut objects = steps.iter().filter_map(|step| step.new.get(id));
         let stopped =
             objects.next().filter(|first| first.is_stopped && objects.all(|other| other.is_stopped));
@@ -80,29 +81,51 @@ impl NewPins {
         }
     }
 
-    /// Adds a reminder if these steps switch the object off, or a flag inside it.
-    pub(super) fn add_reminder(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>]) {
-        let nested = steps.last().into_iter().flat_map(|step| step.new.nested_in(id)).map(|flag| &flag.id);
-        for id in [id].into_iter().chain(nested) {
-            let state = |index: &Index| index.get(id).and_then(|object| object.enabled);
-            if steps.iter().any(|step| (state(step.old), state(step.new)) == (Some(true), Some(false))) {
-                self.remember(&maker.pin(id.clone(), Cause::Off, Pinned::WholeList));
-            }
+    /// Pins a flag as off, in whichever way its format has for that.
+    pub fn add_disabling(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>]) {
+        if self.has_capacity(id) {
+            let was = self.forms_while_on(id, steps);
+            self.push(maker.pin(id.clone(), Cause::Off, Pinned::Object { was, fields: Vec::new() }));
         }
     }
 
-    /// Adds a reminder of this pin's change. A bound leaves it out silently, because it guards nothing.
-    pub(super) fn remember(&mut self, pin: &Pin) {
-        if self.is_within_bounds() {
-            let pinned = Pinned::Object { was: Vec::new(), fields: Vec::new() };
-            self.push(Pin {
-                cause: Cause::Off,
-                pinned,
-                ends_with: None,
-                stop: None,
-                is_reminder: true,
-                ..pin.clone()
-            });
+    /// Holds only the switch of an enabled flag, although its rules may have held it off.
+    pub(super) fn add_enabling(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>]) {
+        if !self.has_capacity(id) {
+            return;
+        }
+        let switch = Type::split(id).and_then(|(of_type, _)| of_type.switch());
+        let fields = steps.iter().map(|step| {
+            let before = self.read(step.old, id);
+            // A boolean of plain JSON is its own switch.
+            let path = switch.map(|switch| vec![switch.member.to_owned()]);
+            let path = path.filter(|path| before.hash_at(path).is_some()).unwrap_or_default();
+            Field { was: before.hash_at(&path), path }
+        });
+        let pinned = Pinned::Object { was: Vec::new(), fields: fields.collect() };
+        self.push(maker.pin(id.clone(), Cause::ByHand, pinned));
+    }
+
+    /// Holds the whole document, in place of the edits for which a bound leaves no pin.
+    pub fn hold_all(&mut self, maker: &Maker, pins: &[Numbered]) {
+        let pinned = Pinned::Object { was: Vec::new(), fields: Vec::new() };
+        self.push(maker.pin(ALL.into(), Cause::ByHand, pinned));
+        self.replaced.extend(pins.iter().filter(|(_, pin)| pin.holds_all()).map(|(number, _)| number));
+    }
+
+    /// Lets each new edit take over the earlier ones of the same fields, so that daily edits do not fill the bound.
+    pub(super) fn replace_earlier(&mut self, pins: &[Numbered]) {
+        let edits = self.pins.iter_mut().filter(|pin| pin.cause == Cause::ByHand);
+        let mut edits: BTreeMap<_, _> = edits.map(|pin| (pin.id.clone(), &mut pin.pinned)).collect();
+        // The oldest comes last, because a rollback ends the pin only at the values from before all edits.
+        for (number, earlier) in pins.iter().rev().filter(|(_, pin)| pin.cause == Cause::ByHand) {
+            let Some(Pinned::Object { fields, .. }) = edits.get_mut(&earlier.id) else { continue };
+            let has = |fields: &[Field], path: &[String]| fields.iter().any(|field| field.path == path);
+            if earlier.fields().iter().all(|field| has(fields, &field.path)) {
+                fields.retain(|field| !has(earlier.fields(), &field.path));
+                fields.extend_from_slice(earlier.fields());
+                self.replaced.push(*number);
+            }
         }
     }
 
@@ -149,15 +172,16 @@ impl NewPins {
         }
     }
 
-    /// Counts the object as left out if it does not fit.
-    fn has_capacity(&mut self, id: &Id) -> bool {
-        let has_capacity = self.is_within_bounds();
-        self.left_out.extend((!has_capacity).then(|| id.clone()));
-        has_capacity
+    fn forms_while_on(&mut self, id: &Id, steps: &[Step<'_>]) -> Vec<ValueHash> {
+        let forms = steps.iter().map(|step| switched_on(&self.read(step.old, id), id).hash_at(&[]));
+        forms.filter(Option::is_some).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
-    fn is_within_bounds(&self) -> bool {
-        self.pins.len() < MAX_NEW_PINS && self.has_bytes_left()
+    /// Counts the object as left out if it does not fit.
+    fn has_capacity(&mut self, id: &Id) -> bool {
+        let has_capacity = self.pins.len() < MAX_NEW_PINS && self.has_bytes_left();
+        self.left_out.extend((!has_capacity).then(|| id.clone()));
+        has_capacity
     }
 
     fn has_bytes_left(&self) -> bool {
@@ -183,7 +207,7 @@ impl Maker {
             Some(IdListChange { added, removed, replace: false, .. }) => {
                 match added.iter().len() + removed.iter().len() {
                     0 => return None,
-                    1..=MAX_PINNED_IDS => {
+                    1..=MAX_HELD_IDS => {
                         let added: BTreeSet<_> = added.iter().collect();
                         let removed = removed.iter().filter(|hash| !added.contains(hash)).collect();
                         Pinned::Ids { added, removed }

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use meridian_model::facts::ChangedId;
-use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
+use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Published;
 
 use super::{Effect, NewPins, PinHit, Step};
@@ -76,12 +76,5 @@ impl Ruling {
     pub fn leave_pins(&mut self) {
         self.hits.retain(|hit| !hit.effect.ends_pin());
         self.new = Default::default();
-    }
-
-    /// For a rollback that would undo nothing but what is kept. Kill switches refuse it, and stops do in the mode `strict`.
-    pub fn refuse_kept(&mut self, mode: PinMode) {
-        let kept = self.hits.iter_mut().filter(|hit| hit.effect == Effect::Kept);
-        kept.filter(|hit| hit.pin.stop.is_none() || mode == PinMode::Strict)
-            .for_each(|hit| hit.effect = Effect::Stops);
     }
 }

@@ -81,3 +81,7 @@ pub(super) fn remade(document: &Index, pin: &Pin) -> Option<Arc<Stop>> {
 pub fn stop_of<'a>(pins: &'a [Numbered], id: &str) -> Option<&'a Arc<Pin>> {
     pins.iter().map(|(_, pin)| pin).rfind(|pin| pin.stop.is_some() && *pin.id == *id)
 }
+
+pub fn only_stops(pins: &[Numbered]) -> Vec<Numbered> {
+    pins.iter().filter(|(_, pin)| pin.stop.is_some()).cloned().collect()
+}

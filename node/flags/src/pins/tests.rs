@@ -13,7 +13,7 @@ use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdHashes, IdListChange};
 use meridian_model::ids::Digest;
 use meridian_model::mirror::{Mirror, Source};
-use meridian_model::pin::{Cause, Pin, PinMode, Pinning};
+use meridian_model::pin::{Cause, Pin, Pinning};
 use meridian_model::{Format, Version};
 
 pub(super) use self::law::planted;
@@ -45,8 +45,7 @@ fn maker(origin: Origin, is_emergency: bool) -> Maker {
     }
 }
 
-fn writer(origin: Origin, principal: &str, mode: PinMode) -> Writer {
-    let pinning = Pinning { mode, ..Pinning::default() };
+fn writer(origin: Origin, principal: &str) -> Writer {
     Writer {
         origin,
         principal: principal.to_owned(),
@@ -54,13 +53,15 @@ fn writer(origin: Origin, principal: &str, mode: PinMode) -> Writer {
         over: Vec::new(),
         again: false,
         keeps: false,
+        is_staged: false,
+        undoes: None,
         has_stops: true,
-        pinning,
+        pinning: Pinning::default(),
     }
 }
 
 fn stored(new: NewPins) -> Vec<(u64, Arc<Pin>)> {
-    let stored = |pin| Arc::new(Pin { version: VERSION, last_publisher: Some("pipeline".to_owned()), ..pin });
+    let stored = |pin| Arc::new(Pin { version: VERSION, ..pin });
     (1..).zip(new.pins.into_iter().map(stored)).collect()
 }
 
@@ -73,56 +74,55 @@ fn pins(cause: Cause, origin: Origin, old: &Index, new: &Index) -> Vec<(u64, Arc
 }
 
 fn effects(writer: &Writer, pins: &[(u64, Arc<Pin>)], served: &Index, next: &Index) -> Vec<Effect> {
-    writer.hits_of_document(pins, &[served], next).iter().map(|hit| hit.effect).collect()
+    writer.hits_of_document(pins, &[served], next, None).iter().map(|hit| hit.effect).collect()
 }
 
-fn kill_switch(is_emergency: bool) -> Vec<(u64, Arc<Pin>)> {
+fn disabling() -> Vec<(u64, Arc<Pin>)> {
     let step = Step { old: &shop(ON, 10, 1), new: &shop(OFF, 10, 1) };
     let mut new = NewPins::default();
-    new.add_switch(&maker(Origin::Objects, is_emergency), &"entry/cart".into(), None, &[step]);
+    new.add_disabling(&maker(Origin::Objects, false), &"entry/cart".into(), &[step]);
     stored(new)
 }
 
 #[test]
-fn kill_switch_stops_by_origin_operator_and_mode() {
+fn disabled_flag_stays_off_whoever_sends_the_file() {
     use Effect::{Adopted, Stops, Undone};
-    use Origin::{Abort, Apply, Publish, Rollback};
-    use PinMode::{Default, Strict, Warn};
-    for (is_emergency, origin, principal, mode, cart, expected) in [
-        (true, Publish, "bob", Default, ON, Some(Stops)),
-        (true, Publish, "bob", Default, ON_AND_EDITED, Some(Undone)),
-        (true, Publish, "ann", Default, ON, Some(Undone)),
-        (false, Publish, "bob", Default, ON, Some(Undone)),
-        (true, Publish, "bob", Warn, ON, Some(Undone)),
-        (false, Publish, "ann", Strict, ON_AND_EDITED, Some(Stops)),
-        (true, Rollback, "bob", Default, ON_AND_EDITED, Some(Stops)),
-        (true, Abort, "bob", Strict, ON, Some(Undone)),
-        (false, Apply, "ann", Warn, ON_AND_EDITED, Some(Stops)),
-        (false, Apply, "ann", Default, r#""cart":{"enabled":"false"},"#, Some(Stops)),
-        (true, Apply, "bob", Default, OFF, Some(Adopted)),
-        (true, Apply, "bob", Default, "", None),
-        (true, Publish, "pipeline", Default, OFF, Some(Adopted)),
-        (true, Publish, "bob", Default, OFF, None),
+    use Origin::{Abort, Apply, Mirror, Publish, Rollback};
+    for (origin, cart, expected) in [
+        (Publish, ON, Some(Stops)),
+        (Publish, ON_AND_EDITED, Some(Stops)),
+        (Publish, "", Some(Stops)),
+        (Publish, OFF_AND_EDITED, Some(Adopted)),
+        (Apply, r#""cart":{"enabled":"false"},"#, Some(Stops)),
+        (Apply, OFF, Some(Adopted)),
+        (Mirror, "", None),
+        (Rollback, ON_AND_EDITED, Some(Stops)),
+        (Rollback, OFF, None),
+        (Abort, ON, Some(Undone)),
     ] {
-        let writer = writer(origin, principal, mode);
-        let found = effects(&writer, &kill_switch(is_emergency), &shop(OFF, 10, 1), &shop(cart, 11, 1));
-        assert_eq!(found, Vec::from_iter(expected), "{is_emergency} {origin:?} {principal} {mode:?} {cart}");
+        for principal in ["ann", "bob"] {
+            let found =
+                effects(&writer(origin, principal), &disabling(), &shop(OFF, 10, 1), &shop(cart, 11, 1));
+            assert_eq!(found, Vec::from_iter(expected), "{origin:?} {principal} {cart}");
+        }
     }
 }
 
 #[test]
-fn kill_switch_lets_pass_a_write_that_has_seen_or_names_it() {
-    let bob = || writer(Origin::Publish, "bob", PinMode::Strict);
+fn disabling_lets_pass_a_write_that_has_seen_or_names_it() {
+    let bob = || writer(Origin::Publish, "bob");
     for (writer, expected) in [
         (Writer { based_on: Some(VERSION - 1), ..bob() }, Effect::Stops),
         (Writer { based_on: Some(VERSION), ..bob() }, Effect::Undone),
         (Writer { based_on: Some(VERSION), origin: Origin::Apply, ..bob() }, Effect::Stops),
+        (Writer { based_on: Some(VERSION), origin: Origin::Rollback, ..bob() }, Effect::Stops),
+        (Writer { undoes: Some(VERSION), origin: Origin::Rollback, ..bob() }, Effect::Undone),
         (Writer { again: true, ..bob() }, Effect::Stops),
         (Writer { over: vec!["cart".to_owned()], ..bob() }, Effect::Overridden),
         (Writer { over: vec!["entry/shop".to_owned()], ..bob() }, Effect::Stops),
     ] {
         assert_eq!(
-            effects(&writer, &kill_switch(true), &shop(OFF, 10, 1), &shop(ON, 10, 1)),
+            effects(&writer, &disabling(), &shop(OFF, 10, 1), &shop(ON, 10, 1)),
             [expected],
             "{writer:?}"
         );
@@ -130,33 +130,42 @@ fn kill_switch_lets_pass_a_write_that_has_seen_or_names_it() {
 }
 
 #[test]
-fn take_back_stops_a_source_by_field_and_a_publish_as_a_whole() {
-    use Effect::{Adopted, Stops, Undone};
+fn take_back_bars_each_of_its_values_and_no_other() {
+    use Effect::{Adopted, Stops};
     let served = shop(ON, 10, 1);
     let pins = pins(Cause::TakenBack, Origin::Abort, &shop(ON_AND_EDITED, 0, 1), &served);
-    for (origin, next, expected) in [
-        (Origin::Apply, shop(ON, 0, 2), &[Adopted, Stops][..]),
-        (Origin::Apply, shop(ON, 12, 2), &[Adopted, Adopted]),
-        (Origin::Publish, shop(ON_AND_EDITED, 0, 1), &[Stops, Stops]),
-        (Origin::Publish, shop(ON_AND_EDITED, 12, 1), &[Undone]),
+    for (next, expected) in [
+        (shop(ON, 0, 2), [Adopted, Stops]),
+        (shop(ON, 12, 2), [Adopted, Adopted]),
+        (shop(ON_AND_EDITED, 12, 1), [Stops, Adopted]),
     ] {
-        assert_eq!(effects(&writer(origin, "bob", PinMode::Default), &pins, &served, &next), expected);
+        for origin in [Origin::Publish, Origin::Apply] {
+            assert_eq!(effects(&writer(origin, "ann"), &pins, &served, &next), expected);
+        }
     }
 }
 
 #[test]
-fn second_change_by_hand_leaves_the_pin_of_the_first() {
+fn later_edit_takes_over_the_pin_and_holds_its_value() {
     let [first, second, third] = [10, 11, 12].map(|price| shop(ON, price, 1));
-    let pins = pins(Cause::ByHand, Origin::Objects, &first, &second);
-    let by_hand = writer(Origin::Objects, "ann", PinMode::Default);
-    assert!(
-        by_hand
-            .hits_of_objects(&pins, &[Step { old: &second, new: &third }], &Switched::default())
-            .is_empty()
-    );
-    let source = writer(Origin::Apply, "pipeline", PinMode::Default);
-    for (price, expected) in [(10, Effect::Stops), (12, Effect::Adopted), (13, Effect::Undone)] {
-        assert_eq!(effects(&source, &pins, &third, &shop(ON, price, 2)), [expected], "{price}");
+    let earlier = pins(Cause::ByHand, Origin::Objects, &first, &second);
+    let mut new = NewPins::default();
+    let step = Step { old: &second, new: &third };
+    new.add_fields(&maker(Origin::Objects, false), Cause::ByHand, &"entry/shop".into(), &[step]);
+    new.replace_earlier(&earlier);
+    assert_eq!(new.replaced, [1]);
+    let pins = stored(new);
+    for (origin, price, expected) in [
+        (Origin::Publish, 10, Some(Effect::Stops)),
+        (Origin::Publish, 11, Some(Effect::Stops)),
+        (Origin::Publish, 12, Some(Effect::Adopted)),
+        (Origin::Apply, 13, Some(Effect::Stops)),
+        // The first edit is in force again, and no file has it.
+        (Origin::Rollback, 11, None),
+        (Origin::Rollback, 10, Some(Effect::Undone)),
+    ] {
+        let found = effects(&writer(origin, "ann"), &pins, &third, &shop(ON, price, 2));
+        assert_eq!(found, Vec::from_iter(expected), "{origin:?} {price}");
     }
 }
 
@@ -167,7 +176,7 @@ fn publish_keeping(
     served: Index,
     sent: Index,
 ) -> (Arc<Index>, Vec<Effect>) {
-    let mut writer = Writer { keeps: true, ..writer(Origin::Publish, "bob", PinMode::Default) };
+    let mut writer = Writer { keeps: true, ..writer(Origin::Publish, "bob") };
     writer.pinning.mirror = mirror;
     let served = [Arc::new(served)];
     let write = WholeWrite {
@@ -176,7 +185,6 @@ fn publish_keeping(
         restores: 0,
         makes: None,
         maker: &maker(Origin::Publish, false),
-        keeps_from: served.first(),
     };
     let ruling = judge(&writer, pins, Write::Document(write));
     (ruling.kept.unwrap(), ruling.hits.iter().map(|hit| hit.effect).collect())
@@ -196,17 +204,17 @@ fn take_back_meets_the_switch_that_a_mirror_keeps_off() {
 }
 
 #[test]
-fn pin_whose_value_all_regions_have_again_ends_beside_a_kept_switch() {
-    let by_hand = pins(Cause::ByHand, Origin::Objects, &shop(OFF, 10, 1), &shop(OFF_AND_EDITED, 10, 1));
-    let pins = [kill_switch(true).remove(0), (2, by_hand[0].1.clone())];
-    let (_, effects) = publish_keeping(None, &pins, shop(OFF, 10, 1), shop(ON, 11, 1));
-    assert_eq!(effects, [Effect::Kept, Effect::Adopted]);
+fn keeping_takes_only_the_held_fields_from_the_cluster() {
+    let edit = pins(Cause::ByHand, Origin::Objects, &shop(OFF, 10, 1), &shop(OFF, 11, 1));
+    let pins = [disabling().remove(0), (2, edit[0].1.clone())];
+    let (released, effects) = publish_keeping(None, &pins, shop(OFF, 11, 1), shop(ON_AND_EDITED, 10, 2));
+    assert_eq!(effects, [Effect::Kept, Effect::Kept]);
+    assert_eq!(changed_ids(&released, &shop(OFF_AND_EDITED, 11, 2)), []);
 }
 
 #[test]
-fn list_pin_stops_only_a_change_of_its_ids() {
-    let hashes =
-        |ids: &[u8]| IdHashes::parse(ids.iter().flat_map(|id| [0, 0, 0, 0, 0, *id]).collect()).unwrap();
+fn list_pin_holds_only_its_ids() {
+    let hashes = |ids: &[u64]| IdHashes::of(&ids.iter().copied().collect());
     let change = |added, removed, replace| IdListChange {
         added: hashes(added),
         removed: hashes(removed),
@@ -216,16 +224,16 @@ fn list_pin_stops_only_a_change_of_its_ids() {
     let by_hand = change(&[7], &[3], false);
     let pin = maker(Origin::Objects, false).list_pin(&"blocked".parse().unwrap(), Some(&by_hand)).unwrap();
     assert_eq!(pin.summary(), "1 id added, 1 id removed");
-    for (change, expected) in [
-        (change(&[8], &[2], false), Effect::Adopted),
-        (change(&[], &[7], false), Effect::Stops),
-        (change(&[3], &[], false), Effect::Stops),
-        (change(&[1, 2], &[], true), Effect::Stops),
-        (change(&[1, 7], &[], true), Effect::Adopted),
+    let held = HeldIds::of(&[(1, Arc::new(pin))], "list/blocked", Origin::Publish).unwrap();
+    for (sent, kept) in [
+        (change(&[8], &[2], false), change(&[8], &[2], false)),
+        (change(&[8], &[7], false), change(&[8], &[], false)),
+        (change(&[3], &[2], false), change(&[], &[2], false)),
+        (change(&[1, 3], &[], true), change(&[1, 7], &[], true)),
+        (change(&[1, 7], &[], true), change(&[1, 7], &[], true)),
     ] {
-        let hit = writer(Origin::Apply, "pipeline", PinMode::Default)
-            .hit_of_list((1, Arc::new(pin.clone())), Some(&change));
-        assert_eq!(hit.effect, expected, "{change:?}");
+        assert_eq!(held.is_undone_by(&sent), sent != kept, "{sent:?}");
+        assert_eq!(held.keep_in(&sent), Some(kept));
     }
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_model::published::Published;
 
-use super::{Stop, has_marks, lift};
+use super::{Stop, disabled, has_marks, lift};
 use crate::json::Node;
 use crate::json::text::{Layout, canonical};
 use crate::objects::stop::{has_record, is_stub};
@@ -15,11 +15,17 @@ pub struct Resumption {
     pub published: Published,
     /// The document before the stop. It has the layout of the values that the stop has replaced.
     pub before: Option<Arc<Index>>,
+    /// An operator has disabled the flag, so a boolean that stays off gives false.
+    pub is_disabled: bool,
 }
 
 impl Resumption {
     /// It changes nothing.
-    pub const NONE: Self = Self { published: Published::Forced, before: None };
+    pub const NONE: Self = Self::of(Published::Forced);
+
+    pub const fn of(published: Published) -> Self {
+        Self { published, before: None, is_disabled: false }
+    }
 
     /// `None` deletes the object.
     pub(crate) fn text(&self, index: &Index, object: &Object, layout: Layout<'_>) -> Option<String> {
@@ -32,7 +38,11 @@ impl Resumption {
             Published::Off => false,
         };
         let lifted = lift(object.of_type, stopped, layout);
-        let text = switch::set(object.of_type, Node::of(&lifted), is_on, layout);
+        let text = if self.is_disabled && !is_on {
+            disabled(object.of_type, Node::of(&lifted), layout)
+        } else {
+            switch::set(object.of_type, Node::of(&lifted), is_on, layout)
+        };
         if !has_record(stopped) {
             return Some(text);
         }

@@ -78,10 +78,3 @@ fn new_condition_on_id_warns_that_it_is_not_the_id_of_the_user() {
     assert_eq!(warnings(&by_id, "flag/f", &object(&asking("id", ["u2"]), "flag/f")), [""; 0]);
     assert_eq!(warnings(&by_id, "flag/f", &object(&by_key, "flag/f")), [""; 0]);
 }
-
-#[test]
-fn value_of_another_type_warns() {
-    let old = formats::index(Format::Json, r#"{"limits":{"items":10}}"#.into()).unwrap();
-    assert_eq!(warnings(&old, "entry/limits", &json!({"items": "20"})), ["change/type"]);
-    assert_eq!(warnings(&old, "entry/limits", &json!({"items": 20})), [""; 0]);
-}

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::description;
+use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::{Id, Index, ObjectValue, changed_ids, edit_between};
 use meridian_model::facts::{Action, ChangedIds, ObjectEdit};
 use meridian_model::{Digest, Format, Release};
@@ -25,7 +25,7 @@ pub(super) struct Key {
 }
 
 /// A stop and a plain edit can make the same two documents.
-pub(super) type DescriptionKey = (Key, Id, Option<Action>);
+pub(super) type DescriptionKey = (Key, Id, Option<Action>, Values);
 
 impl Key {
     fn of(old: Option<&Release>, new: &Release) -> Self {
@@ -82,8 +82,14 @@ impl Objects {
         self.0.explanations.get_or_make(&key, make).await
     }
 
-    pub fn cached_description(&self, old: Option<&Release>, new: &Release, id: &Id) -> Option<Arc<str>> {
-        self.0.descriptions.get(&(Key::of(old, new), id.clone(), new.provenance.action(id)))
+    pub fn cached_description(
+        &self,
+        old: Option<&Release>,
+        new: &Release,
+        id: &Id,
+        values: Values,
+    ) -> Option<Arc<str>> {
+        self.0.descriptions.get(&(Key::of(old, new), id.clone(), new.provenance.action(id), values))
     }
 
     pub async fn describe_change(
@@ -91,12 +97,13 @@ impl Objects {
         old: Option<&Release>,
         new: &Release,
         id: &Id,
+        values: Values,
         [before, after]: [Arc<Index>; 2],
     ) -> Result<Arc<str>, Error> {
         let action = new.provenance.action(id);
-        let key = (Key::of(old, new), id.clone(), action);
+        let key = (Key::of(old, new), id.clone(), action, values);
         let id = id.clone();
-        let make = self.work(move || Arc::<str>::from(description::describe(&before, &after, &id, action)));
+        let make = self.work(move || Arc::<str>::from(describe(&before, &after, &id, action, values)));
         self.0.descriptions.get_or_make(&key, make).await
     }
 }
@@ -115,6 +122,6 @@ pub(super) fn charge_explanation((_, id): &(Key, Id), explanation: &Arc<Explanat
     }
 }
 
-pub(super) fn charge_description((_, id, _): &DescriptionKey, description: &Arc<str>) -> Charge {
+pub(super) fn charge_description((_, id, ..): &DescriptionKey, description: &Arc<str>) -> Charge {
     Charge { owner: Owner::None, kind: Kind::Comparison, bytes: id.len() + description.len() }
 }

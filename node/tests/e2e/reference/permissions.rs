@@ -68,7 +68,6 @@ const VARIANTS: &[(&str, &str, Fields)] = &[
     ("Amend", "to add a mirror", &[("add_mirror", "")]),
     ("Amend", "to pause a mirror", &[("pause_mirror", "1")]),
     ("Amend", "to remove pins", &[("remove_pins", "")]),
-    ("Amend", "to set the pin mode", &[("set_pin_mode", "1")]),
     ("ChangeObjects", "as a dry run", &[("validate_only", "1")]),
     ("ChangeRollout", "to advance", &[("action", "1")]),
     ("CreateOperator", "for a project", &[("projects", "shop")]),

@@ -70,7 +70,7 @@ fn change_keeps_all_bytes_outside_of_its_object() {
                 assert_eq!(value(&new, id), expected, "{seed}");
             }
             Change::Switch(on) => assert_eq!(new.get(id).unwrap().enabled, Some(*on), "{seed}"),
-            Change::Stop | Change::Force(_) | Change::Resume(_) | Change::Reword(_) => {
+            Change::Disable | Change::Stop | Change::Force(_) | Change::Resume(_) | Change::Reword(_) => {
                 unreachable!("the generator makes none")
             }
             Change::Delete => assert_eq!(new.get(id), None, "{seed}"),

@@ -58,6 +58,8 @@ pub(crate) fn check(mut recorded: Answer, bench: &Workbench, edge: &Node, ignore
     assert!(today.values.len() >= recorded.values.len(), "{ask:?}: {:#?}", today.values);
     for (then, now) in recorded.values.iter_mut().zip(&today.values) {
         remove_fields(then, ignored);
+        // 0.7.0 has dropped these.
+        remove_fields(then, &["pin_mode", "unguarded_switches"]);
         match ask {
             Ask::Command(_) => assert_contains(now, then, &format!("{ask:?} ")),
             // A payload with more members would show a bound key what it must not read.
@@ -129,11 +131,10 @@ pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
         };
 
         bench.write(&format!("{project}/{project}/git.json"), document("git", 1));
+        // Releases before 0.2.0 have no pins.
+        let is_pinned = run("pin list {project}/git").ok().contains("cart");
         let applied = run("apply {dir}/{project}");
-        assert!(
-            applied.code == 4 && applied.stderr.contains("cart"),
-            "the switch must stop it: {applied:#?}"
-        );
+        assert_eq!(applied.code == 4 && applied.stderr.contains("cart"), is_pinned, "{applied:#?}");
 
         bench.write("aborted", document("flagd", 4));
         run("publish {project}/flagd {dir}/aborted --format flagd").fails(5, &["reverted-before"]);

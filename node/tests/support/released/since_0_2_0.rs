@@ -27,8 +27,7 @@ pub(crate) fn fill(bench: &Workbench, project: &str) -> Vec<Question> {
         run(&format!("publish {{project}}/{environment} {{dir}}/price-10 --format json"));
     }
 
-    // `pinned`: a take-back and a kill switch. The first operator's own take-back binds only in the strict mode.
-    run("pin mode strict {project}/pinned");
+    // `pinned`: a take-back and a kill switch.
     run("env set {project}/pinned --large-documents on");
     run("publish {project}/pinned {dir}/price-0 --format json");
     run("rollback {project}/pinned");

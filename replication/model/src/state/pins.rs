@@ -3,8 +3,12 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
+use meridian_proto::formats::LIST_PINS_STATE_VERSION;
+
 use super::{Changes, Directory, State};
 use crate::audit::action;
+use crate::bounds::{MAX_HELD_IDS, MAX_PINNED_IDS};
+use crate::facts::Origin;
 use crate::ids::{EnvironmentRef, Version, beginning_of};
 use crate::outcome::Refusal;
 use crate::pin::{Pin, Pinning, evicted, names};
@@ -54,7 +58,9 @@ impl State {
         }
         let last_publisher = self.directory.pinning(at).and_then(|pinning| pinning.last_publisher.clone());
         for pin in pins {
-            if pin.is_of_list() {
+            if pin.is_of_list() && self.directory.state_version() < LIST_PINS_STATE_VERSION {
+                self.add_list_pin_below_version_9(at, Pin { time_ms, ..pin }, changes);
+            } else if pin.is_of_list() {
                 self.add_list_pin(at, Pin { time_ms, ..pin }, changes);
             } else {
                 let number = self.next_number(at, changes);
@@ -73,15 +79,37 @@ impl State {
         }
     }
 
-    /// A list has one pin, so that a job that adds ids all day displaces no other pin. Only a source heeds it.
+    /// The edits of a list have two pins at most, and so have its files, so that a job that adds ids all day displaces no
+    /// other pin. The newer one collects small changes, which therefore never rewrite a large row.
     fn add_list_pin(&mut self, at: &EnvironmentRef, mut pin: Pin, changes: &mut Changes) {
+        let is_file = |pin: &Pin| pin.origin == Origin::Publish;
+        let earlier =
+            self.directory.pins(at).filter(|(_, it)| it.id == pin.id && is_file(it) == is_file(&pin));
+        let earlier: Vec<_> = earlier.map(|(number, earlier)| (number, earlier.clone())).collect();
+        if let Some((number, last)) = earlier.last()
+            && last.pinned.id_count() + pin.pinned.id_count() <= MAX_PINNED_IDS
+        {
+            pin.pinned = last.pinned.then(&pin.pinned, MAX_HELD_IDS);
+            return self.put_pin(at, *number, pin, changes);
+        }
+        if let [(first, older), (second, newer)] = &earlier[..] {
+            let pinned = older.pinned.then(&newer.pinned, MAX_HELD_IDS);
+            self.put_pin(at, *first, Pin { pinned, ..Pin::clone(newer) }, changes);
+            self.remove_row(RowKey::Pin(at.clone(), *second), changes);
+        }
+        let number = self.next_number(at, changes);
+        self.put_pin(at, number, pin, changes);
+    }
+
+    /// A list has one small pin, and only beside a source.
+    fn add_list_pin_below_version_9(&mut self, at: &EnvironmentRef, mut pin: Pin, changes: &mut Changes) {
         if self.directory.pinning(at).is_none_or(|pinning| pinning.source.is_none()) {
             return;
         }
         let earlier = self.directory.pins(at).find(|(_, earlier)| earlier.id == pin.id);
         let number = match earlier {
             Some((number, earlier)) => {
-                pin.pinned = earlier.pinned.then(&pin.pinned);
+                pin.pinned = earlier.pinned.then(&pin.pinned, MAX_PINNED_IDS);
                 number
             }
             None => self.next_number(at, changes),

@@ -1,7 +1,5 @@
 //! Protobuf conversions of facts, pins, queued changes and mirrors, in commands and in rows.
 
-use std::collections::BTreeSet;
-
 use bytes::Bytes;
 use meridian_proto::raft as pb;
 use prost::Message as _;
@@ -10,7 +8,7 @@ use super::rollouts::{nth, overrides_from_proto, overrides_to_proto};
 use super::{DecodeError, array, format_from_proto};
 use crate::command::Amendment;
 use crate::facts::{ChangedId, ChangedIds, DroppedChange, Facts, ObjectEdit, Origin, Seen};
-use crate::id_list::{HASH_BYTES, IdHash, IdHashes};
+use crate::id_list::IdHashes;
 use crate::ids::{Digest, KeyHash, RequestId};
 use crate::mirror::{Mirror, MirrorChange, Pause, Source};
 use crate::pin::{Cause, Field, Pin, PinMode, Pinned, Pinning, StopValue, ValueHash};
@@ -199,21 +197,16 @@ pub(crate) fn read_pin_row(row: &[u8]) -> Result<Pin, DecodeError> {
 
 fn pin_to_proto(pin: &Pin) -> pb::Pin {
     let field = |field: &Field| pb::pin::Field { path: field.path.clone(), was: optional_bytes(field.was) };
-    let packed = |hashes: &BTreeSet<IdHash>| -> Bytes {
-        hashes
-            .iter()
-            .flat_map(|hash| hash.to_be_bytes().into_iter().skip(size_of::<IdHash>() - HASH_BYTES))
-            .collect()
-    };
     let since = |it: &Since| pb::pin::Since { version: it.version, published: it.published as u32 };
     let pinned = match &pin.pinned {
         Pinned::Object { was, fields } => pb::pin::Pinned::Object(pb::pin::Object {
             was: was.iter().copied().map(optional_bytes).collect(),
             fields: fields.iter().map(field).collect(),
         }),
-        Pinned::Ids { added, removed } => {
-            pb::pin::Pinned::Ids(pb::pin::Ids { added: packed(added), removed: packed(removed) })
-        }
+        Pinned::Ids { added, removed } => pb::pin::Pinned::Ids(pb::pin::Ids {
+            added: IdHashes::of(added).0,
+            removed: IdHashes::of(removed).0,
+        }),
         Pinned::WholeList => pb::pin::Pinned::WholeList(true),
     };
     pb::Pin {

@@ -219,7 +219,7 @@ fn keep_additions(policy: &mut Policy, old: &Policy) -> Option<String> {
     policy.stops_now = old.stops_now && !policy.switches_now;
     policy.required_checks.clone_from(&old.required_checks);
     kept.extend(old.required_checks.iter().map(|name| format!("the required check {name}")));
-    let advice = "this client is too old to change that, so use a newer one";
+    let advice = "admin v1 cannot change that, so use `meridian rollout policy set`";
     (!kept.is_empty()).then(|| format!("the policy keeps {}: {advice}", kept.join("; ")))
 }
 

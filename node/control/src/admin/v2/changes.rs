@@ -5,7 +5,7 @@
 
 use std::sync::Arc;
 
-use meridian_flags::description::outline;
+use meridian_flags::description::{Values, outline};
 use meridian_flags::formats;
 use meridian_flags::objects::{Id, Index};
 use meridian_model::facts::{ChangedId, ChangedIds};
@@ -73,22 +73,22 @@ impl<'a> Changes<'a> {
     }
 
     /// Like [`Self::description`], if the node has it without reading a document.
-    pub(super) fn known_description(&self, id: &Id) -> Option<String> {
+    pub(super) fn known_description(&self, id: &Id, values: Values) -> Option<String> {
         if self.is_old_gone {
             return None;
         }
-        let cached = self.caller.access().objects.cached_description(self.old, self.release, id);
+        let cached = self.caller.access().objects.cached_description(self.old, self.release, id, values);
         cached.map(|text| text.to_string())
     }
 
     /// Only an outline if the documents cannot be compared, because a damaged release must not hide the history.
-    pub(super) async fn description(&self, changed: &ChangedId) -> String {
+    pub(super) async fn description(&self, changed: &ChangedId, values: Values) -> String {
         let compared = async {
             let indexes = self.indexes().await.ok()??;
             self.caller
                 .access()
                 .objects
-                .describe_change(self.old, self.release, &changed.id, indexes)
+                .describe_change(self.old, self.release, &changed.id, values, indexes)
                 .await
                 .ok()
         };

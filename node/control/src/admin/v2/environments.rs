@@ -6,7 +6,6 @@ use std::time::Duration;
 use meridian_model::bounds::{MAX_PINS, MAX_RELEASES, MIN_KEPT_RELEASES};
 use meridian_model::command::Amendment;
 use meridian_model::mirror::MirrorChange;
-use meridian_model::pin::PinMode;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Mutation};
 use meridian_proto::admin_v2 as pb;
@@ -46,7 +45,7 @@ pub(super) async fn list_environments(
         return Ok(with_news(directory, environments.map(|(at, _)| at).filter(is_visible)));
     }
     // Leaves out those that have only a source or a setting, because `status` must not describe every environment.
-    let pinned = directory.pinnings().filter(|(_, it)| it.counter > 0 || it.mode != PinMode::Default);
+    let pinned = directory.pinnings().filter(|(_, it)| it.counter > 0);
     let locked = directory.environments().map(|(at, _)| at).filter(|at| directory.is_locked(at));
     let listed: BTreeSet<_> = pinned.map(|(at, _)| at).chain(locked).collect();
     Ok(with_news(directory, listed.into_iter().filter(is_visible)))
@@ -74,12 +73,6 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
         Some(Given::ResumeMirror(resume)) => {
             Amendment::Mirror(MirrorChange::Resume { accepted: write::accepted(resume.accept)?.0 })
         }
-        Some(Given::SetPinMode(mode)) => Amendment::SetPinMode(match pb::PinMode::try_from(mode) {
-            Ok(pb::PinMode::Unspecified) => PinMode::Default,
-            Ok(pb::PinMode::Strict) => PinMode::Strict,
-            Ok(pb::PinMode::Warn) => PinMode::Warn,
-            _ => return Err(Status::invalid_argument("the pin mode is unknown to this node")),
-        }),
         Some(_) | None => {
             let text = "the amendment is empty: set one of its fields, such as remove_pins";
             return Err(Status::invalid_argument(text));
@@ -92,10 +85,7 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
         mirrors::must_exist(&directory, &at)?;
     }
     let is_setting = adds_mirror
-        || matches!(
-            amendment,
-            Amendment::SetPinMode(_) | Amendment::SetLargeDocuments(true) | Amendment::SetKeptReleases(_)
-        );
+        || matches!(amendment, Amendment::SetLargeDocuments(true) | Amendment::SetKeptReleases(_));
     let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
     // Below version 4 there is nothing to remove or resume. The leader refuses here, because a proposal would
     // raise the state version, which prevents a downgrade.
@@ -112,14 +102,13 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
     Ok(response)
 }
 
-/// Lists those of the environments that have a source, a pin mode, pins, a queue, a setting or a lock.
+/// Lists those of the environments that have a source, pins, a queue, a setting or a lock.
 pub(super) fn with_news<'a>(
     directory: &Directory,
     environments: impl Iterator<Item = &'a EnvironmentRef>,
 ) -> ListEnvironmentsResponse {
     let has_news = |it: &pb::Environment| {
         it.source != 0
-            || it.pin_mode != 0
             || it.pin_count > 0
             || it.queued_count > 0
             || it.large_documents
@@ -156,11 +145,6 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     message.environment = at.environment.to_string();
     message.set_source(wire::origin(pinning.source));
     message.locked = directory.is_locked(at);
-    message.set_pin_mode(match pinning.mode {
-        PinMode::Default => pb::PinMode::Unspecified,
-        PinMode::Strict => pb::PinMode::Strict,
-        PinMode::Warn => pb::PinMode::Warn,
-    });
     message.kept_releases = directory.environment(at).and_then(|found| found.kept_releases).unwrap_or(0);
     message.large_documents = directory.environment(at).is_some_and(|found| found.takes_large_documents);
     message.pin_count = directory.listed_pins(at).count() as u32;

@@ -1,5 +1,6 @@
 //! Lists releases with their origins and changed ids, or the releases that changed one object.
 
+use meridian_flags::description::Values;
 use meridian_flags::objects::{self, Id, ObjectError};
 use meridian_model::facts::{Action, ChangedId, ChangedIds};
 use meridian_model::pin::names;
@@ -143,9 +144,9 @@ async fn entry_with_ids(
         let count = if request.with_descriptions { MAX_DESCRIPTIONS.min(changed.first.len()) } else { 0 };
         for changed in &changed.first[..count] {
             let changed = &changes.narrowed(changed);
-            entry.descriptions.push(match changes.known_description(&changed.id) {
+            entry.descriptions.push(match changes.known_description(&changed.id, values(request)) {
                 Some(known) => known,
-                None if budget.take(release) => changes.description(changed).await,
+                None if budget.take(release) => changes.description(changed, values(request)).await,
                 None => changes.outline(changed),
             });
         }
@@ -198,9 +199,11 @@ async fn entry_about(
             edit.as_str().clone_into(&mut entry.change);
             [entry.before, entry.after] = words.clone();
             if request.with_descriptions {
-                entry.descriptions.push(match changes.known_description(&id) {
+                entry.descriptions.push(match changes.known_description(&id, values(request)) {
                     Some(known) => known,
-                    None if budget.take(release) => changes.description(&ChangedId { id, edit: *edit }).await,
+                    None if budget.take(release) => {
+                        changes.description(&ChangedId { id, edit: *edit }, values(request)).await
+                    }
                     None => return Ok(Listed::NextPage),
                 });
             }
@@ -209,6 +212,11 @@ async fn entry_about(
         }
     }
     Ok(Listed::Entry(Box::new(entry)))
+}
+
+/// The messages of `audit tail` ask for descriptions without words, because they reach chats.
+fn values(request: &HistoryRequest) -> Values {
+    if request.with_words { Values::Shown } else { Values::Hidden }
 }
 
 enum Listed {

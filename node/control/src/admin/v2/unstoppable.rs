@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use meridian_flags::stop_values::needs_value;
-use meridian_model::{Format, Release};
+use meridian_model::Release;
 use meridian_proto::admin_v2::Unstoppable;
 use tokio::time::{Instant, timeout_at};
 
@@ -20,8 +20,7 @@ pub(super) async fn count(caller: &Caller) -> Unstoppable {
     let visible = directory.environments().filter(|(at, _)| caller.sees_environment(at));
     let newest = visible.filter_map(|(at, environment)| Some((at, directory.release(at, environment.head)?)));
     // Only the booleans of plain JSON can be stopped, and their value is always known.
-    let with_flags =
-        newest.filter(|(_, release)| release.format != Format::Json && !release.format.is_opaque());
+    let with_flags = newest.filter(|(_, release)| release.format.has_flags());
     let mut all = Unstoppable::default();
     let mut most = 0;
     for (at, release) in with_flags.collect::<Vec<_>>() {

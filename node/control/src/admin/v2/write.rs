@@ -161,6 +161,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         again: given.again,
         over: given.over,
         keep_pins: given.keep_pins,
+        describes: given.with_descriptions,
         allow_new_environment: given.allow_new_environment,
         is_automatic: given.automatic,
         is_from_queue: false,

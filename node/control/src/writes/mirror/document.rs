@@ -171,7 +171,7 @@ async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared,
     let directory = attempt.directory;
     let at = &attempt.write.at;
     let mut pin_check = PinCheck::new(pins.facts(Origin::Mirror), directory, at);
-    pins.check_publish(document, None, &mut pin_check).await?;
+    pins.check_publish(document, &mut pin_check).await?;
     pins.refuse_pinned(&pin_check)?;
     let changed = pin_check.facts.as_ref().and_then(|facts| facts.changed.as_ref());
     // After a restore, clients may hold lost versions, which only a new version replaces.
@@ -190,7 +190,7 @@ async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared,
 /// Holds under every policy, because a broken source often looks like an empty one.
 fn hold_removal(attempt: &Attempt<'_>, sent: &Index, newest: Option<&Index>) -> Option<SyncStatus> {
     let Write { at, options, .. } = attempt.write;
-    let pinned: BTreeSet<_> = attempt.directory.pins(at).map(|(_, pin)| &pin.id).collect();
+    let pinned: BTreeSet<_> = attempt.directory.listed_pins(at).map(|pin| &pin.id).collect();
     let before = newest.map_or(&[][..], Index::objects);
     // The source never had an object that was added by hand.
     let is_gone = |object: &&Object| sent.get(&object.id).is_none() && !pinned.contains(&object.id);

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_flags::edits::{Change, Rewording};
 use meridian_flags::formats::{self, Options};
 use meridian_flags::objects::{Id, Index, ObjectError};
-use meridian_flags::pins::{Layer, lifted, stop_of};
+use meridian_flags::pins::{Layer, lifted, only_stops, stop_of};
 use meridian_flags::stops::{Resumption, differs_only_in_switch};
 use meridian_model::facts::Origin;
 use meridian_model::pin::Numbered;
@@ -74,6 +74,8 @@ pub(super) async fn derive(
     }
     // A mirror copies its source's switch, and chooses no value.
     let forces = writer.has_stops && attempt.write.options.mirror.is_none();
+    // A reconciliation copies a switch too.
+    let disables = forces && bases.lost.is_none();
     let rules = StopRules::of(attempt);
     let lost = bases.lost.cloned();
     let newest = match (documents.base_index(bases.newest).await?, format) {
@@ -148,8 +150,7 @@ pub(super) async fn derive(
                 .collect();
             let refused = |error| WriteError::Object { error, document: String::new() };
             let asked: Vec<_> = changes.iter().map(|named| named.change.clone()).collect();
-            let mut staying =
-                if planted("stops-skip-edits") { Vec::new() } else { writer.binding_stops(&pins) };
+            let mut staying = if planted("stops-skip-edits") { Vec::new() } else { only_stops(&pins) };
             staying.retain(|(_, pin)| !writer.overrides(pin));
             for (version, document) in &mut old {
                 *document = lifted(document, *version, &staying).map_err(refused)?;
@@ -164,6 +165,7 @@ pub(super) async fn derive(
                     (Err(error @ (ObjectError::Unknown(_) | ObjectError::UnknownFlag { .. })), _) => {
                         Err(WriteError::Object { error, document: restored.clone() })
                     }
+                    (Ok((id, Change::Switch(false))), _) if disables => Ok((id, Change::Disable)),
                     (resolved, _) => resolved.map_err(refused),
                 }
             });
@@ -370,7 +372,8 @@ fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bo
             (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
             _ => false,
         },
-        Change::Switch(_) | Change::Stop | Change::Force(_) | Change::Resume(_) | Change::Delete => false,
+        Change::Switch(_) | Change::Disable | Change::Stop | Change::Force(_) => false,
+        Change::Resume(_) | Change::Delete => false,
     }
 }
 

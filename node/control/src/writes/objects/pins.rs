@@ -3,9 +3,9 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_flags::description::describe;
+use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::{Index, edit_between};
-use meridian_flags::pins::{Named, Step, Write, judge};
+use meridian_flags::pins::{Named, NewPins, Step, Write, judge};
 use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin};
 use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
@@ -59,7 +59,13 @@ pub(super) async fn object_facts(
         .map(|(id, change)| {
             let maker = queued.get(id).map_or_else(|| own.clone(), |change| queue::maker(change));
             let is_rollback = matches!(change, ObjectChange::AsInVersion(_));
-            Named { id: id.clone(), intent: change.intent(), is_rollback, maker }
+            Named {
+                id: id.clone(),
+                intent: change.intent(),
+                is_rollback,
+                is_switch: change.is_switch(),
+                maker,
+            }
         })
         .collect();
     let writer = pins.writer(origin);
@@ -71,7 +77,11 @@ pub(super) async fn object_facts(
         let steps: Vec<_> = documents.iter().map(|[old, new]| Step { old, new }).collect();
         judge(&writer, &all, Write::Objects { steps: &steps, named: &named })
     });
-    let ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;
+    let mut ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;
+    // What a mirror switches is in its files.
+    if attempt.write.options.mirror.is_some() {
+        ruling.new = NewPins::default();
+    }
     must_be_pinned(attempt, derived, &ruling.new.left_out)?;
     let pin_check = PinCheck { facts: Some(facts), ruling, ..PinCheck::default() };
     pins.refuse_pinned(&pin_check)?;
@@ -111,7 +121,7 @@ async fn describe_actions(
         let (old, new) = (draft.edited(&id).old.clone(), draft.edited(&id).new.clone());
         // A draft leaves out the words for which a kill switch should not wait.
         if !consequence.description.is_empty() {
-            let described = offload(move || describe(&old, &new, &id, Some(action)));
+            let described = offload(move || describe(&old, &new, &id, Some(action), Values::Shown));
             consequence.description = described.await.map_err(|_| WriteError::Interrupted)?;
         }
     }

@@ -39,6 +39,8 @@ struct Resume {
     /// For a stop that does not know how its flag was published.
     guess: Published,
     is_off_at_source: bool,
+    /// The version since which the flag is disabled too.
+    disabled_since: Option<Version>,
 }
 
 impl Resumes {
@@ -69,7 +71,9 @@ impl Resumes {
                 None => Published::Off,
             };
             let is_off_at_source = pin.was_off_at_source && directory.follows_mirror(at);
-            resumes.insert(id, Resume { pin: pin.clone(), before, guess, is_off_at_source });
+            let disabling = pins.iter().find(|(_, it)| it.id == id && it.is_disabling());
+            let disabled_since = disabling.map(|(_, disabling)| disabling.version);
+            resumes.insert(id, Resume { pin: pin.clone(), before, guess, is_off_at_source, disabled_since });
         }
         Ok(Self(resumes))
     }
@@ -88,7 +92,8 @@ impl Resumes {
             Published::On if resume.is_off_at_source => Published::Off,
             published => published,
         };
-        Change::Resume(Resumption { published, before: resume.before.clone() })
+        let is_disabled = resume.disabled_since.is_some_and(|since| since <= version);
+        Change::Resume(Resumption { published, before: resume.before.clone(), is_disabled })
     }
 
     /// The flags whose stop has to stay in the `settled` document, because a resume would serve older rules there.
@@ -179,8 +184,7 @@ fn missing_correction(attempt: &Attempt<'_>, derived: &Derived, id: &Id) -> Opti
     let last = syncs.last(at);
     let is_current = last.as_ref().is_some_and(|(last, _)| last.state == MirrorState::Current);
     if source.as_ref().is_some_and(|source| has_other_form(&derived.draft.newest.new, source, id)) {
-        let is_pinned =
-            directory.pins(at).any(|(_, pin)| pin.id == *id && pin.cause != Cause::Off && !pin.is_reminder);
+        let is_pinned = directory.pins(at).any(|(_, pin)| pin.id == *id && pin.cause != Cause::Off);
         return match directory.running_rollout(at) {
             // The mirror does not replace what an operator has corrected here.
             _ if is_current || is_pinned => is_uncorrected.then_some(Correction::BehindPin),

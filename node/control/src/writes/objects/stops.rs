@@ -12,7 +12,7 @@ use meridian_flags::stop_values::{Choice, choose, doubt};
 use meridian_flags::stops::{Stop, is_running_experiment};
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::facts::Facts;
-use meridian_model::pin::{Numbered, PinMode};
+use meridian_model::pin::Numbered;
 use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange};
 use meridian_model::{EnvironmentRef, Shown};
 use meridian_proto::formats::STOPS_STATE_VERSION;
@@ -214,7 +214,6 @@ pub(super) fn describe_stops(
 ) {
     let directory = attempt.directory;
     let at = &attempt.write.at;
-    let is_binding = directory.pinning(at).is_none_or(|pinning| pinning.mode != PinMode::Warn);
     let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
     let stopped = ids.iter().zip(changes).filter(|(_, change)| change.intent() == Intent::Stop);
     let stopped = if attempt.write.options.mirror.is_none() { stopped.collect() } else { Vec::new() };
@@ -226,9 +225,7 @@ pub(super) fn describe_stops(
         let new = facts.iter().flat_map(|facts| &facts.new_pins);
         let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
-        if is_binding {
-            receipt.stops.extend(pin.cloned());
-        }
+        receipt.stops.extend(pin.cloned());
 
         let warning = |rule, message| Finding::warning(rule, message).at(Shown(id));
         if let Some(other) = served.clone().find(|it| it.is_foreign(id) && it.counterpart(id).is_none()) {
@@ -271,11 +268,6 @@ pub(super) fn describe_stops(
         let text = "a later write can undo this kill switch, because the cluster is below state version 5: run `meridian \
                         upgrade finish`, and stop it again";
         warn(rule::STOP_UNGUARDED, text.to_owned());
-    } else if !stopped.is_empty() && !is_binding {
-        warn(
-            rule::STOP_UNGUARDED,
-            format!("a later write can undo this kill switch, because {at} is in the pin mode warn"),
-        );
     }
     if !stopped.is_empty() && draft.newest.document.size_bytes > MAX_DOCUMENT_BYTES as u64 {
         let text =

@@ -1,25 +1,97 @@
 //! Finds out whether a text undoes a pinned change. A text has no fields to compare, so its blocks of lines stand in for them.
 
 use std::ops::Range;
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
+use meridian_flags::objects::REST;
+use meridian_flags::pins::{Effect, PinHit, Ruling, Writer};
+use meridian_model::Document;
+use meridian_model::pin::{Cause, Pin};
 use meridian_proto::formats::without_byte_order_mark;
+use meridian_serve::objects;
 use similar::{Algorithm, DiffOp, DiffTag, capture_diff_slices_deadline};
 
-/// Whether `next` has a block of lines as it was `before` a change, and not as it was `after` that change.
+use super::Pins;
+use crate::writes::WriteError;
+
+/// Unrelated texts take quadratic time to compare.
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// The texts around a pinned change.
+struct Texts<'a> {
+    before: &'a [u8],
+    after: &'a [u8],
+    newest: &'a [u8],
+    next: &'a [u8],
+}
+
+impl Pins<'_> {
+    /// Judges a text anew by the lines that each pinned change has touched, because a pin knows only a text's digest.
+    pub(super) async fn check_text(
+        &self,
+        writer: &Writer,
+        document: &Document,
+        ruling: &mut Ruling,
+    ) -> Result<(), WriteError> {
+        for (number, pin) in self.all().into_iter().filter(|(_, pin)| &*pin.id == REST) {
+            let is_refused =
+                ruling.hits.iter().any(|hit| hit.number == number && hit.effect == Effect::Stops);
+            let (if_undone, if_agreed) = (writer.if_undone(&pin), writer.if_agreed());
+            // This is the very text that was taken back.
+            if is_refused && pin.cause == Cause::TakenBack || if_undone == if_agreed {
+                continue;
+            }
+            let effect = if self.undoes_lines(&pin, document).await? { if_undone } else { if_agreed };
+            ruling.hits.retain(|hit| hit.number != number);
+            ruling.hits.extend(effect.map(|effect| PinHit { number, pin, effect }));
+        }
+        Ok(())
+    }
+
+    async fn undoes_lines(&self, pin: &Pin, document: &Document) -> Result<bool, WriteError> {
+        let Self { directory, documents, write, .. } = self;
+        let newest = directory.find_release(&write.at, directory.head(&write.at))?;
+        let after = directory.release(&write.at, pin.version);
+        let before = after.and_then(|after| directory.replaced_by(&write.at, after));
+        if newest.digest == document.digest {
+            return Ok(false);
+        }
+        // The history no longer tells what the change was.
+        let Some((before, after)) = before.zip(after) else { return Ok(true) };
+        let before = documents.index_of(before).await?.map_err(objects::Error::from)?;
+        let after = documents.index_of(after).await?.map_err(objects::Error::from)?;
+        let newest = documents.index_of(&newest).await?.map_err(objects::Error::from)?;
+        let next = documents.index(document).await?.map_err(objects::Error::from)?;
+        let cause = pin.cause;
+        let compare = move || {
+            let [before, after, newest, next] =
+                [&before, &after, &newest, &next].map(|it| &it.document()[..]);
+            Ok(undoes(cause, &Texts { before, after, newest, next }, Instant::now() + TIMEOUT))
+        };
+        documents.run(compare).await
+    }
+}
+
+/// Whether the next text changes a block of lines that an edit holds, or has one that was taken back.
 ///
 /// The diffs place each block by its context, so an edit of other lines does not hide it. Their result is only a rough one after
 /// the deadline, and the text then counts as undoing the change.
-pub(super) fn undoes(before: &[u8], after: &[u8], next: &[u8], deadline: Instant) -> bool {
-    let [before, after, next] = [before, after, next].map(lines);
+fn undoes(cause: Cause, texts: &Texts<'_>, deadline: Instant) -> bool {
+    let [before, after, newest, next] = [texts.before, texts.after, texts.newest, texts.next].map(lines);
     let diff = |old, new| capture_diff_slices_deadline(Algorithm::Myers, old, new, Some(deadline));
     let change = diff(&before, &after);
-    let from_before = diff(&before, &next);
     let from_after = diff(&after, &next);
-    let mut blocks = change.iter().filter(|block| block.tag() != DiffTag::Equal);
-    Instant::now() >= deadline
-        || blocks
-            .any(|block| keeps(&from_before, block.old_range()) && !keeps(&from_after, block.new_range()))
+    let blocks = change.iter().filter(|block| block.tag() != DiffTag::Equal);
+    let mut changed = blocks.filter(|block| !keeps(&from_after, block.new_range()));
+    let is_undone = if cause == Cause::ByHand {
+        // A later edit of the same lines has its own pin.
+        let since = diff(&after, &newest);
+        changed.any(|block| keeps(&since, block.new_range()))
+    } else {
+        let from_before = diff(&before, &next);
+        changed.any(|block| keeps(&from_before, block.old_range()))
+    };
+    is_undone || Instant::now() >= deadline
 }
 
 /// Without what an editor changes by itself: line endings, trailing spaces and a byte order mark.
@@ -42,13 +114,26 @@ fn keeps(diff: &[DiffOp], lines: Range<usize>) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::*;
 
-    fn judge(texts: [&str; 3], time: Duration) -> bool {
-        let [before, after, next] = texts.map(|text| text.replace(' ', "\n"));
-        undoes(before.as_bytes(), after.as_bytes(), next.as_bytes(), Instant::now() + time)
+    fn judge(cause: Cause, texts: [&str; 4], time: Duration) -> bool {
+        let texts = texts.map(|text| text.replace(' ', "\n"));
+        let [before, after, newest, next] = texts.each_ref().map(String::as_bytes);
+        undoes(cause, &Texts { before, after, newest, next }, Instant::now() + time)
+    }
+
+    #[test]
+    fn text_keeps_the_lines_of_an_edit() {
+        for (newest, next, expected) in [
+            ("a b good c", "A b good c d", false),
+            ("a b good c", "a b bad c", true),
+            ("a b good c", "a b better c", true),
+            ("a b good c", "a b c", true),
+            ("a b better c", "A b better c", false),
+        ] {
+            let texts = ["a b bad c", "a b good c", newest, next];
+            assert_eq!(judge(Cause::ByHand, texts, Duration::from_secs(600)), expected, "{newest} / {next}");
+        }
     }
 
     #[test]
@@ -75,7 +160,7 @@ mod tests {
             ("one off x two off", "one on x two off", "one on x two off y", false),
         ] {
             assert_eq!(
-                judge([before, after, next], Duration::from_secs(600)),
+                judge(Cause::TakenBack, [before, after, after, next], Duration::from_secs(600)),
                 expected,
                 "{before} / {after} / {next}"
             );
@@ -84,6 +169,6 @@ mod tests {
 
     #[test]
     fn text_that_cannot_be_compared_in_time_counts_as_undoing() {
-        assert!(judge(["a bad", "a good", "b good"], Duration::ZERO));
+        assert!(judge(Cause::TakenBack, ["a bad", "a good", "a good", "b good"], Duration::ZERO));
     }
 }

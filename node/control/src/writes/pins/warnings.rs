@@ -18,7 +18,7 @@ use crate::writes::error::{as_argument, describe_pin, stop_command};
 pub(super) const MAX: usize = 100;
 
 /// `may_be_staged` says that the write may begin a rollout.
-pub(in crate::writes) fn of_hits(
+pub(super) fn of_hits(
     directory: &Directory,
     at: &EnvironmentRef,
     hits: &[PinHit],
@@ -43,6 +43,8 @@ pub(in crate::writes) fn of_hits(
             }
             (Effect::Kept, None) => (rule::PIN_KEPT, format!("it stays as it is, because {pin}")),
             (Effect::Stops | Effect::Adopted, _) => return None,
+            // The description of the write shows that it changes an edited flag.
+            _ if pin.cause == Cause::ByHand => return None,
             (Effect::Overridden, _) if pin.principal == principal => return None,
             (Effect::Undone, Some(_)) if matches!(origin, Origin::Abort | Origin::Revert) => (
                 rule::STOP_ENDED,
@@ -81,11 +83,10 @@ fn way_back(directory: &Directory, at: &EnvironmentRef, pin: &Pin, may_be_staged
     // `flag rollback` restores neither a document that is no map, nor the order of entries.
     let is_whole = |format: Format| format.is_opaque() || format == Format::Json && &*pin.id == REST;
     let command = match pin.cause {
-        _ if pin.is_of_list() => return String::new(),
         _ if directory.release(at, pin.version).is_some_and(|release| is_whole(release.format)) => {
             return format!("; `meridian rollback {at} --to {}` puts it back", pin.version);
         }
-        _ if pin.is_of_stop() || pin.is_reminder => format!("stop {at} {id}"),
+        _ if pin.is_of_stop() => format!("stop {at} {id}"),
         Cause::Off => format!("disable {at} {id}"),
         // A rollout refuses `flag rollback` for an object that it changes.
         Cause::TakenBack | Cause::ByHand if may_be_staged => {
@@ -176,7 +177,7 @@ pub(super) fn of_bounds(at: &EnvironmentRef, left_out: &[Id], evicted: &[Id]) ->
 }
 
 pub(super) fn of_unused(at: &EnvironmentRef, over: &[String], directory: &Directory) -> Vec<Finding> {
-    let unused = over.iter().filter(|word| !directory.pins(at).any(|(_, pin)| names(word, &pin.id)));
+    let unused = over.iter().filter(|word| !directory.listed_pins(at).any(|pin| names(word, &pin.id)));
     let text =
         |word: &String| format!("{} is not pinned: `meridian pin list {at}` lists the pins", Shown(word));
     unused.take(MAX).map(|word| Finding::warning(rule::PIN_UNUSED, text(word))).collect()

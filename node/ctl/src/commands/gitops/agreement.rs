@@ -26,7 +26,7 @@ pub(super) struct Agreement {
 pub(super) enum Subject {
     Document {
         version: u64,
-        /// Absent if the file has the bytes of this release. Otherwise stops make the difference, and a resume needs the file.
+        /// Absent if the file has the bytes of this release. Otherwise pins make the difference, and the leader needs the file.
         #[serde(default, skip_serializing_if = "Option::is_none")]
         document: Option<String>,
     },
@@ -37,8 +37,14 @@ pub(super) enum Subject {
 impl Subject {
     /// Returns the pins that have ended. A refusal means that the environment has changed since the plan, and then
     /// its pins rightly stay.
-    pub(super) async fn send(&self, client: &Client, at: &EnvironmentName) -> Result<Vec<Pin>, CommandError> {
-        let Some(request) = self.request(client, at).await? else { return Ok(Vec::new()) };
+    pub(super) async fn send(
+        &self,
+        client: &Client,
+        at: &EnvironmentName,
+        keep_pins: bool,
+    ) -> Result<Vec<Pin>, CommandError> {
+        let Some(mut request) = self.request(client, at).await? else { return Ok(Vec::new()) };
+        request.options.get_or_insert_default().keep_pins = keep_pins;
         let pins = match client.write(request).await {
             Ok(response) => response.pins,
             Err(Error::Refused { .. }) => Vec::new(),

@@ -98,7 +98,7 @@ fn sums(state: &ClusterState, plan: &Plan) -> Vec<Sum> {
     let begun = plan.changes.iter().filter(|change| {
         let name = change.name();
         let has_stages =
-            plan.rollouts.policy_of(state, &name).is_some_and(|policy| !policy.base.stages.is_empty());
+            plan.rollouts.policy_of(state, &name).is_some_and(|(_, policy)| !policy.stages.is_empty());
         // A release that waits for a rollout takes its place.
         has_stages && change.expect_version > 0 && state.running(&name).is_none()
     });
@@ -215,12 +215,9 @@ impl Sum {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
-    use meridian_client::proto::admin::RolloutPolicy;
-    use meridian_client::proto::admin::rollout_policy::Stage;
-
     use super::super::release::tests::release;
     use super::*;
-    use crate::commands::rollout::settings::Definition;
+    use crate::commands::rollout::definition::Policy;
 
     fn first_refusal(sums: Vec<Sum>) -> String {
         sums.into_iter().try_for_each(Sum::check).err().map_or_else(String::new, |error| error.text())
@@ -233,8 +230,8 @@ mod tests {
             ..Plan::default()
         };
         let mut state = ClusterState::default();
-        let policy = RolloutPolicy { stages: vec![Stage::default()], ..RolloutPolicy::default() };
-        state.policies.insert("default".to_owned(), Definition { base: policy, ..Definition::default() });
+        let policy = Policy { stages: vec![Vec::new()], ..Policy::default() };
+        state.policies.insert("default".to_owned(), policy);
         assert_eq!(first_refusal(sums(&state, &plan(1_000, 1))), "");
         assert!(first_refusal(sums(&state, &plan(1_001, 1))).contains("1001 to the 0 running rollouts"));
         assert_eq!(first_refusal(sums(&state, &plan(1_001, 0))), "", "a first version has no rollout");

@@ -17,7 +17,7 @@ use super::token::Right;
 use super::undone::{Cause, Problem};
 use super::work::Work;
 use super::writes;
-use crate::commands::write::POLICY_ONLY_HINT;
+use crate::commands::write::ask_a_colleague;
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::text::shell_word;
@@ -56,7 +56,7 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
             continue;
         }
         if now.unwrap_or(0).to_string() == list.difference.expect_checksum {
-            list.find_pins(run.client, state).await?;
+            list.find_pins(run.client, state, overrides).await?;
             problems.extend(of_list(list, overrides));
         } else {
             problems.push(outdated(format!("{} has changed since the plan", list.name())));
@@ -64,7 +64,10 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
         place += 1;
     }
     if run.token.is_policy_only {
-        problems = problems.into_iter().map(without_overrides).collect();
+        let of_lists = work.lists.iter().flat_map(|list| &list.pins);
+        let pins = work.release.iter().flat_map(|release| &release.undoes.pins).chain(of_lists);
+        let hint = ask_a_colleague(&name, pins.map(|pin| &*pin.id));
+        problems = problems.into_iter().map(|problem| without_overrides(problem, &hint)).collect();
     }
     if work.has_changes() {
         problems.extend(reserved(applier, work.at.project.as_str()).or_else(|| reserved(applier, &name)));
@@ -77,10 +80,10 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
     Ok(problems)
 }
 
-fn without_overrides(Problem { cause, error }: Problem) -> Problem {
+fn without_overrides(Problem { cause, error }: Problem, ask: &str) -> Problem {
     let is_pin = matches!(cause, Cause::Pinned | Cause::TakenBack);
-    let error =
-        if is_pin { error.hint(format!("change the file, because {POLICY_ONLY_HINT}")) } else { error };
+    let hint = format!("change the file, or add `--keep-pins` to publish only the rest; {ask}");
+    let error = if is_pin { error.hint(hint) } else { error };
     Problem { cause, error }
 }
 
@@ -155,7 +158,7 @@ async fn of_release(
     }
     // The document may have been reverted since the plan.
     if run.is_saved && !is_as_planned && release.undoes.reverted.is_none() {
-        release.undoes.reverted = state.reverted(&name, &release.digest, &[]);
+        release.undoes.reverted = state.reverted(&name, &release.digest);
     }
     problems.extend(undone(release, overrides));
     if is_idle {
@@ -181,16 +184,13 @@ pub(super) fn first_refusal(plan: &Plan) -> Option<CommandError> {
 
 fn undone(release: &PlannedRelease, overrides: &Overrides) -> Vec<Problem> {
     let name = release.name();
-    let unpinned = release.undoes.unpinned().filter(|object| !overrides.is_over(&object.id));
-    let unpinned = unpinned.map(|object| Undoing { id: &object.id, text: object.to_string() });
     let pins = release.undoes.pins.iter().filter(|pin| !pin.taken_back);
-    let pinned = pinned(&name, unlifted(pins, overrides).chain(unpinned).collect());
+    let pinned = pinned(&name, unlifted(pins, overrides));
     taken_back(&name, release, overrides).into_iter().chain(pinned).collect()
 }
 
 fn of_list(list: &PlannedList, overrides: &Overrides) -> Vec<Problem> {
-    let mut problems =
-        Vec::from_iter(pinned(&list.environment(), unlifted(list.pins.iter(), overrides).collect()));
+    let mut problems = Vec::from_iter(pinned(&list.environment(), unlifted(list.pins.iter(), overrides)));
     if list.summary().removes_most() && !overrides.accepts_removal() {
         let message = format!("most of a list would be removed: {}", list.summary());
         let hint = "`--accept removed` accepts it";
@@ -199,22 +199,12 @@ fn of_list(list: &PlannedList, overrides: &Overrides) -> Vec<Problem> {
     problems
 }
 
-/// An emergency change that a file would undo.
-struct Undoing<'a> {
-    id: &'a str,
-    text: String,
-}
-
-fn unlifted<'a>(
-    pins: impl Iterator<Item = &'a Stop>,
-    overrides: &Overrides,
-) -> impl Iterator<Item = Undoing<'a>> {
-    pins.filter(|pin| !overrides.lifts(pin)).map(|pin| Undoing { id: &pin.id, text: pin.text.clone() })
+fn unlifted<'a>(pins: impl Iterator<Item = &'a Stop>, overrides: &Overrides) -> Vec<&'a Stop> {
+    pins.filter(|pin| !overrides.lifts(pin)).collect()
 }
 
 fn taken_back(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Option<Problem> {
-    let undone: Vec<_> =
-        unlifted(release.undoes.pins.iter().filter(|pin| pin.taken_back), overrides).collect();
+    let undone = unlifted(release.undoes.pins.iter().filter(|pin| pin.taken_back), overrides);
     let message = match release.undoes.unpinned_revert() {
         Some(why) if !overrides.again => format!("the document for {name} was {why}"),
         _ if undone.is_empty() => return None,
@@ -224,21 +214,21 @@ fn taken_back(name: &str, release: &PlannedRelease, overrides: &Overrides) -> Op
     Some(problem(Cause::TakenBack, Kind::DocumentRefused, reason::REVERTED_BEFORE, message, hint))
 }
 
-fn pinned(name: &str, undone: Vec<Undoing<'_>>) -> Option<Problem> {
+fn pinned(name: &str, undone: Vec<&Stop>) -> Option<Problem> {
     if undone.is_empty() {
         return None;
     }
-    let ids: BTreeSet<_> = undone.iter().map(|it| it.id).collect();
+    let ids: BTreeSet<_> = undone.iter().map(|it| &*it.id).collect();
     let flags = ids.into_iter().take(MAX_NAMED).map(|id| format!("--over {}", shell_word(id)));
     let hint = format!(
-        "make the same change in the file, or undo it with `{}`",
+        "make the same change in the file, keep it with `--keep-pins`, or undo it with `{}`",
         flags.collect::<Vec<_>>().join(" ")
     );
     let message = format!("a file for {name} would undo a change: {}", texts(&undone));
     Some(problem(Cause::Pinned, Kind::VersionConflict, reason::OBJECT_CONFLICT, message, &hint))
 }
 
-fn texts(undone: &[Undoing<'_>]) -> String {
+fn texts(undone: &[&Stop]) -> String {
     let named = undone.iter().take(MAX_NAMED).map(|it| it.text.as_str()).collect::<Vec<_>>().join("; ");
     match undone.len().saturating_sub(MAX_NAMED) {
         0 => named,

@@ -14,7 +14,6 @@ use meridian_client::proto::admin::{
 use meridian_client::proto::admin_v2::{
     self, GetProjectsRequest, GetProjectsResponse, ListEnvironmentsRequest, Origin, Usage,
 };
-use meridian_client::proto::config::Release;
 use meridian_client::proto::formats::PINS_STATE_VERSION;
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
@@ -22,8 +21,8 @@ use meridian_client::{Client, Error};
 use super::pins::OtherPin;
 use super::token::{Right, Token};
 use super::writes;
+use crate::commands::rollout::definition::Policy;
 use crate::commands::rollout::policy::Status;
-use crate::commands::rollout::settings::Definition;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::text::span;
@@ -47,7 +46,7 @@ pub(super) struct ClusterState {
     pub(super) environments: BTreeMap<String, Environment>,
     /// The quotas of the projects that have one.
     pub(super) limits: BTreeMap<String, Quota>,
-    pub(super) policies: BTreeMap<String, Definition>,
+    pub(super) policies: BTreeMap<String, Policy>,
     /// By `project/environment`.
     rollouts: BTreeMap<String, EnvironmentRollout>,
     /// By `project/environment`.
@@ -66,7 +65,7 @@ impl ClusterState {
         let regions: BTreeSet<String> = status.nodes.into_iter().map(|node| node.region).collect();
         let found = get_projects(client, scope).await?;
         let described = found.rollouts.unwrap_or_default();
-        let policies = Status::all(&described).map(|it| (it.policy.base.name.clone(), it.policy)).collect();
+        let policies = Status::all(&described).map(|it| (it.name, it.policy)).collect();
         let running = DescribedRollout::all(&described).filter(|it| is_running(it.base.state()));
         let running = running.map(|it| (it.environment_name(), it)).collect();
         let rollouts = described.base.unwrap_or_default().environments.into_iter();
@@ -152,7 +151,6 @@ impl ClusterState {
         self.environments.get(name).cloned().unwrap_or_default()
     }
 
-    /// Whether the cluster pins each change by hand in this environment.
     pub(super) fn has_source(&self, name: &str) -> bool {
         self.pinning.get(name).is_some_and(|it| it.source() == Origin::Apply)
     }
@@ -222,30 +220,10 @@ impl ClusterState {
         if self.last_rollout(name)?.digests.contains(digest) { self.running(name) } else { None }
     }
 
-    /// Says why `publish --now` ended the rollout of this document. The cluster allows the document again, but a
-    /// pipeline would undo the emergency publish with it.
-    pub(super) fn superseded(&self, name: &str, digest: &String) -> Option<String> {
-        let last = self.last_rollout(name)?;
-        (last.state() == State::Superseded && last.digests.contains(digest))
-            .then(|| format!("superseded by {}: {}", last.operator, last.reason))
-    }
-
-    /// Says how and why a document was taken away. `history` begins with the newest release, and has what the
-    /// cluster has forgotten since a later revert.
-    pub(super) fn reverted(&self, name: &str, digest: &String, history: &[Release]) -> Option<String> {
-        let found = self.rollouts.get(name)?;
-        if found.reverted_digests.contains(digest) {
-            return Some(format!("reverted: {}", found.reverted_reason));
-        }
-        // Without rollouts, a rollback by hand is drift.
-        self.last_rollout(name)?;
-        if let Some(why) = self.superseded(name, digest) {
-            return Some(why);
-        }
-        let place = history.iter().position(|release| release.digest == *digest)?;
-        let skips = |later: &&Release| (1..history[place].version).contains(&later.rollback_of);
-        let Release { version, author, message, .. } = history[..place].iter().rfind(skips)?;
-        Some(format!("rolled back in version {version} by {author}: {message}"))
+    /// Says why the rollout of this document was reverted.
+    pub(super) fn reverted(&self, name: &str, digest: &String) -> Option<String> {
+        let found = self.rollouts.get(name).filter(|found| found.reverted_digests.contains(digest))?;
+        Some(format!("reverted: {}", found.reverted_reason))
     }
 
     pub(super) fn must_be_cluster(&self, planned: &str) -> Result<(), CommandError> {

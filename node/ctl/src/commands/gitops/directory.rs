@@ -25,7 +25,8 @@ use serde::{Deserialize, Serialize};
 
 use super::token::Token;
 use crate::commands::id_lists::difference::ListName;
-use crate::commands::rollout::settings::{Definition, Settings};
+use crate::commands::rollout::definition::Policy;
+use crate::commands::rollout::settings::Settings;
 use crate::error::CommandError;
 use crate::format::{DocumentFormat, file_endings};
 use crate::names::{EnvironmentName, NameError};
@@ -36,7 +37,7 @@ use crate::text::clean;
 pub(super) struct TopLevel {
     path: PathBuf,
     projects: Vec<DirEntry>,
-    policies: Vec<Definition>,
+    policies: BTreeMap<String, Policy>,
     left_out: LeftOut,
 }
 
@@ -64,7 +65,7 @@ pub(super) struct Directory {
     pub(super) lists: Vec<ListFile>,
     /// By project.
     pub(super) limits: Vec<(String, Quota)>,
-    pub(super) policies: Vec<Definition>,
+    pub(super) policies: BTreeMap<String, Policy>,
     /// The name of the policy that each environment chooses.
     pub(super) choices: Vec<(EnvironmentName, String)>,
 }
@@ -253,12 +254,13 @@ fn checked(mut limit: Quota) -> Result<Quota, &'static str> {
     Ok(limit)
 }
 
-fn policies(path: &Path) -> Result<Vec<Definition>, CommandError> {
+fn policies(path: &Path) -> Result<BTreeMap<String, Policy>, CommandError> {
     let policy = |(name, table): (String, Settings)| {
         // The cluster would choose the stages anew at each run.
         let policy =
-            if table.stages.is_empty() { Err("it has no stages".to_owned()) } else { table.policy(&name) };
-        policy.map_err(|why| invalid(path, &format!("[{name}]: {why}")).hint(POLICY_HINT))
+            if table.stages.is_empty() { Err("it has no stages".to_owned()) } else { table.policy() };
+        let policy = policy.map_err(|why| invalid(path, &format!("[{name}]: {why}")).hint(POLICY_HINT))?;
+        Ok((name, policy))
     };
     settings::<BTreeMap<_, _>>(path, POLICY_HINT)?.into_iter().map(policy).collect()
 }

@@ -4,12 +4,12 @@ use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use meridian_api::views::Release;
+use meridian_client::proto::bounds::MAX_RELEASES;
 use meridian_client::proto::config;
 use meridian_client::{Client, Error};
 use serde::{Serialize, Serializer};
 
 use super::Configs;
-use super::by_hand::MAX_HISTORY;
 use super::cluster::ClusterState;
 use super::directory::{ConfigFile, LeftOut};
 use super::id_lists::{self, Compared};
@@ -41,7 +41,11 @@ pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Res
         drift.environments.push(drifted);
     }
     for file in &directory.lists {
-        let Compared::Different(list) = id_lists::compare(client, &state, file).await? else { continue };
+        let Compared::Different(list) =
+            id_lists::compare(client, &state, file, &Overrides::default()).await?
+        else {
+            continue;
+        };
         stopping.extend(list.pins.iter().map(|pin| (file.environment(), pin.id.clone())));
         drift.lists.push(DriftedList { summary: list.difference.summary, pins: list.pins });
     }
@@ -141,7 +145,7 @@ impl Drifted {
         if head.digest == digest && head.format == format.number() {
             return Ok(None);
         }
-        let history = match history::releases(client, at, MAX_HISTORY).await {
+        let history = match history::releases(client, at, MAX_RELEASES as u32).await {
             Err(Error::NotFound { .. }) => Vec::new(),
             history => history?,
         };
@@ -160,8 +164,7 @@ impl Drifted {
             return Ok(None);
         }
         dry_run.stops.extend(kept);
-        let mut undoes = Undoes::of(client, state, &candidate, &history, &dry_run).await?;
-        undoes.changed_by_hand.take_if(|objects| objects.is_empty());
+        let undoes = Undoes::of(state, &candidate, &dry_run);
         let mut drifted = Self { undoes, ..Self::new(at, &digest, *format, history) };
         if differs_by_stops && drifted.published == Published::Never {
             drifted.published = Published::WithStops;
@@ -205,7 +208,6 @@ impl View for Drift {
                 writeln!(to, "  the directory's document was {}", clean(why))?;
             }
             Stop::lines(&undoes.pins, now_ms).try_for_each(|(line, _)| writeln!(to, "  {line}"))?;
-            undoes.unpinned().try_for_each(|object| writeln!(to, "  {object}"))?;
         }
         for limit in &self.limits {
             writeln!(to, "{}", limit.text())?;

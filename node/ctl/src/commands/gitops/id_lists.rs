@@ -1,12 +1,13 @@
 //! Compares the ID lists of a directory with the cluster. Lists without a file are left alone.
 
 use meridian_client::proto::admin::{IdList, ListIdListsRequest};
-use meridian_client::proto::admin_v2::Mode;
+use meridian_client::proto::admin_v2::{Effect, Mode};
 use meridian_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 
 use super::cluster::ClusterState;
 use super::directory::ListFile;
+use super::overrides::Overrides;
 use super::pins::Stop;
 use super::writes;
 use crate::commands::id_lists::difference::{Difference, ListName, Summary};
@@ -15,7 +16,11 @@ use crate::findings;
 use crate::id_file::{self, IdFile};
 
 pub(super) enum Compared {
-    Equal { checksum: u64 },
+    Equal {
+        checksum: u64,
+    },
+    /// It differs only in pinned ids, which `--keep-pins` leaves.
+    Kept,
     Different(Box<PlannedList>),
 }
 
@@ -45,6 +50,7 @@ pub(super) async fn compare(
     client: &Client,
     state: &ClusterState,
     ListFile { list, path }: &ListFile,
+    overrides: &Overrides,
 ) -> Result<Compared, CommandError> {
     let path = path.to_string_lossy();
     let about = |error: CommandError| error.about(&path);
@@ -55,8 +61,12 @@ pub(super) async fn compare(
     let difference = Difference::of(client, list.clone(), &wanted).await.map_err(about)?;
     let warnings = warnings.into_iter().map(|warning| findings::line(&warning.into())).collect();
     let mut planned = PlannedList { difference, pins: Vec::new(), skips_stages: false, warnings };
-    planned.find_pins(client, state).await.map_err(about)?;
-    Ok(Compared::Different(Box::new(planned)))
+    let effect = planned.find_pins(client, state, overrides).await.map_err(about)?;
+    Ok(if effect == Some(Effect::Unchanged) {
+        Compared::Kept
+    } else {
+        Compared::Different(Box::new(planned))
+    })
 }
 
 impl PlannedList {
@@ -83,20 +93,23 @@ impl PlannedList {
         Growth { environment: self.environment(), is_new: ids_now.is_none(), ids }
     }
 
-    /// Asks the cluster which pins stop the change now.
+    /// Asks the cluster which pins stop the change now. Returns the effect of the change, if there are any pins.
     pub(super) async fn find_pins(
         &mut self,
         client: &Client,
         state: &ClusterState,
-    ) -> Result<(), CommandError> {
+        overrides: &Overrides,
+    ) -> Result<Option<Effect>, CommandError> {
         self.pins.clear();
-        if state.has_pins(&self.environment()) {
-            let mut options = writes::from_source();
-            options.set_mode(Mode::Plan);
-            self.pins =
-                Stop::all_of(&client.write(self.difference.request(options)?).await.map_err(writes::failed)?);
+        if !state.has_pins(&self.environment()) {
+            return Ok(None);
         }
-        Ok(())
+        let mut options = writes::from_source();
+        options.set_mode(Mode::Plan);
+        options.keep_pins = overrides.keep_pins;
+        let response = client.write(self.difference.request(options)?).await.map_err(writes::failed)?;
+        self.pins = Stop::all_of(&response);
+        Ok(Some(response.effect()))
     }
 }
 

@@ -6,7 +6,6 @@ use serde::{Deserialize, Serialize};
 use super::agreement::Subject;
 use super::apply::Applier;
 use super::plan::Plan;
-use super::policies::SavedPolicy;
 use super::release::{self, Candidate};
 use super::token::Right;
 use super::undone::Item;
@@ -72,7 +71,7 @@ pub(super) async fn check(applier: &mut Applier<'_>, plan: &Plan) -> Result<(), 
     // Other tokens skip the policies, so a new plan would do the same as this one.
     if applier.run.token.has(Right::ClusterAdmin) {
         for (name, policy) in &plan.matched_policies {
-            if SavedPolicy::in_cluster(&applier.state, name).as_ref() != Some(policy) {
+            if applier.state.policies.get(name) != Some(policy) {
                 let problem = check::outdated(format!("policy {name} was changed"));
                 applier.ledger.add(Item::policy(name), vec![problem]);
             }

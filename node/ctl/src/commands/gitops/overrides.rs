@@ -17,6 +17,9 @@ pub struct OverrideArgs {
     /// Overwrite rollbacks and manual changes in these flags and lists, e.g. checkout,list/blocked
     #[arg(long, value_name = "OBJECTS")]
     pub over: Vec<String>,
+    /// Leave what was changed outside the files as it is, and publish the rest
+    #[arg(long)]
+    pub keep_pins: bool,
 }
 
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -30,21 +33,24 @@ pub(super) struct Overrides {
     pub(super) again: bool,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     over: Vec<String>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) keep_pins: bool,
 }
 
 impl From<OverrideArgs> for Overrides {
-    fn from(OverrideArgs { publish, over }: OverrideArgs) -> Self {
+    fn from(OverrideArgs { publish, over, keep_pins }: OverrideArgs) -> Self {
         let accepted = publish.accepted.accept.iter().map(|accept| accept.as_str().to_owned()).collect();
-        Self { accepted, reason: publish.reason, again: publish.again, over }
+        Self { accepted, reason: publish.reason, again: publish.again, over, keep_pins }
     }
 }
 
 impl Overrides {
-    pub(super) fn add(&mut self, Self { accepted, reason, again, over }: Self) {
+    pub(super) fn add(&mut self, Self { accepted, reason, again, over, keep_pins }: Self) {
         self.accepted.extend(accepted);
         self.reason = reason.or(self.reason.take());
         self.again |= again;
         self.over.extend(over);
+        self.keep_pins |= keep_pins;
     }
 
     /// The first flag that overrides something.
@@ -98,6 +104,7 @@ impl Overrides {
         let mut options = writes::from_source();
         options.accept.extend(self.accepts_removal().then(|| Accept::Removal.as_str().to_owned()));
         options.reason = self.reason.clone().unwrap_or_default();
+        options.keep_pins = self.keep_pins;
         options.over = stops.iter().map(|stop| stop.id.clone()).filter(|id| self.is_over(id)).collect();
         options
     }

@@ -32,15 +32,13 @@ pub(super) struct OtherPin {
     pub(super) pin: Pin,
 }
 
-/// The objects and lists whose emergency changes these files would undo.
+/// The objects and lists whose changes these files would undo.
 pub(super) fn undone_ids<'a>(
     releases: impl IntoIterator<Item = &'a PlannedRelease>,
     lists: impl IntoIterator<Item = &'a PlannedList>,
 ) -> impl Iterator<Item = &'a str> {
-    let of_documents = releases.into_iter().flat_map(|PlannedRelease { undoes, .. }| {
-        undoes.pins.iter().map(|pin| &*pin.id).chain(undoes.unpinned().map(|object| &*object.id))
-    });
-    of_documents.chain(lists.into_iter().flat_map(|list| &list.pins).map(|pin| &*pin.id))
+    let of_documents = releases.into_iter().flat_map(|release| &release.undoes.pins);
+    of_documents.chain(lists.into_iter().flat_map(|list| &list.pins)).map(|pin| &*pin.id)
 }
 
 impl Stop {

@@ -14,11 +14,12 @@ use super::id_lists::{self, Compared, PlannedList};
 use super::matched::{Matched, Part};
 use super::overrides::Overrides;
 use super::pins::{self, OtherPin};
-use super::policies::{PolicyChanges, SavedPolicy};
+use super::policies::PolicyChanges;
 use super::prune::{self, WithoutFile};
 use super::release::{self, Candidate, Planned, PlannedRelease, digest};
 use super::token::{Right, Token};
 use super::undone::{Item, Ledger, is_about_one_write};
+use crate::commands::rollout::definition::Policy;
 use crate::error::{CommandError, Kind};
 use crate::input;
 
@@ -46,7 +47,7 @@ pub(super) struct Plan {
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
     pub(super) matched_limits: BTreeMap<String, Quota>,
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub(super) matched_policies: BTreeMap<String, SavedPolicy>,
+    pub(super) matched_policies: BTreeMap<String, Policy>,
     /// A warning for each stop that alone keeps an environment from being as its file.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) kept_stops: Vec<String>,
@@ -230,10 +231,11 @@ impl Plan {
         file: &ListFile,
     ) -> Result<(), CommandError> {
         let name = file.environment();
-        match id_lists::compare(client, state, file).await? {
+        match id_lists::compare(client, state, file, &self.overrides).await? {
+            Compared::Kept => self.unchanged += 1,
             Compared::Different(mut list) => {
                 list.skips_stages =
-                    self.rollouts.policy_of(state, &name).is_some_and(|it| !it.base.stages.is_empty());
+                    self.rollouts.policy_of(state, &name).is_some_and(|(_, it)| !it.stages.is_empty());
                 self.lists.push(*list);
             }
             Compared::Equal { checksum } => {
@@ -334,10 +336,10 @@ impl Plan {
                 self.matched_limits.insert(project.clone(), *quota);
             }
         }
-        for name in directory.policies.iter().map(|policy| &policy.base.name) {
+        for name in directory.policies.keys() {
             let is_changed = self.rollouts.policies.iter().any(|policy| policy.name == *name);
-            if !is_changed && let Some(policy) = SavedPolicy::in_cluster(state, name) {
-                self.matched_policies.insert(name.clone(), policy);
+            if !is_changed && let Some(policy) = state.policies.get(name) {
+                self.matched_policies.insert(name.clone(), policy.clone());
             }
         }
     }

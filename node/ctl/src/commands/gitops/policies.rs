@@ -1,12 +1,10 @@
 //! Compares the rollout policies of a directory, and the choices of its environments, with the cluster.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::io::{self, Write};
 
 use meridian_client::Client;
-use meridian_client::proto::admin::rollout_policy::Stage;
-use meridian_client::proto::admin::{RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest};
-use meridian_client::proto::admin_v2::PolicyAdditions;
+use meridian_client::proto::admin::{SetRolloutPolicyRequest, UseRolloutPolicyRequest};
 use meridian_client::proto::reason;
 use serde::{Deserialize, Serialize};
 
@@ -15,8 +13,8 @@ use super::diff::unified;
 use super::directory::{Directory, POLICY_FILE};
 use super::token::{Right, Token};
 use super::writes;
+use crate::commands::rollout::definition::Policy;
 use crate::commands::rollout::policy::summary;
-use crate::commands::rollout::settings::Definition;
 use crate::error::{CommandError, Kind};
 use crate::output::Output;
 use crate::view::{View, line};
@@ -35,8 +33,8 @@ pub(super) struct PolicyChanges {
 #[derive(Debug, Serialize, Deserialize)]
 pub(super) struct ChangedPolicy {
     pub(super) name: String,
-    now: Option<SavedPolicy>,
-    directory: SavedPolicy,
+    now: Option<Policy>,
+    directory: Policy,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,23 +45,6 @@ pub(super) struct ChangedChoice {
     pub(super) directory: String,
 }
 
-/// A policy with all defaults filled in.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-pub(super) struct SavedPolicy {
-    stages: Vec<Vec<String>>,
-    bake_ms: u64,
-    confirm: bool,
-    guards: BTreeMap<String, String>,
-    switches_now: bool,
-    limits: BTreeMap<String, u32>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    stage_bake_ms: Vec<u64>,
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    required_checks: Vec<String>,
-    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
-    stops_now: bool,
-}
-
 impl PolicyChanges {
     /// Also returns the number of policies and choices that match.
     pub(super) async fn of(
@@ -72,20 +53,16 @@ impl PolicyChanges {
         directory: &Directory,
     ) -> Result<(Self, usize), CommandError> {
         let mut changes = Self::default();
-        for policy in &directory.policies {
-            let name = policy.base.name.clone();
+        for (name, policy) in &directory.policies {
             let about = |error| CommandError::from(error).about(&format!("{POLICY_FILE}: [{name}]"));
-            let now = state.policies.get(&name);
+            let now = state.policies.get(name);
             // An edge that is down must not fail a plan which leaves the stages alone.
             let force = now.is_some_and(|now| regions(now) == regions(policy));
             let request = SetRolloutPolicyRequest { force, validate_only: true, ..Default::default() };
-            let checked = policy.clone().set(client, request).await.map_err(about)?.policy;
-            let (now, directory) = (now.map(SavedPolicy::of), SavedPolicy::of(&checked));
+            let directory = policy.clone().set(client, name, request).await.map_err(about)?.policy;
             // Stops skip the stages under every policy, whatever it has stored.
-            if now.clone().map(|now| SavedPolicy { stops_now: directory.stops_now, ..now }).as_ref()
-                != Some(&directory)
-            {
-                changes.policies.push(ChangedPolicy { name, now, directory });
+            if now.is_none_or(|now| Policy { stops_now: directory.stops_now, ..now.clone() } != directory) {
+                changes.policies.push(ChangedPolicy { name: name.clone(), now: now.cloned(), directory });
             }
         }
         for (named, chosen) in &directory.choices {
@@ -118,9 +95,10 @@ impl PolicyChanges {
     }
 
     /// The policy of an environment once these changes are made.
-    pub(super) fn policy_of(&self, state: &ClusterState, environment: &str) -> Option<Definition> {
+    pub(super) fn policy_of(&self, state: &ClusterState, environment: &str) -> Option<(String, Policy)> {
         let choice = self.policy_choices.iter().find(|choice| choice.name() == environment);
-        self.policy(state, choice.map_or(state.choice(environment), |choice| &choice.directory))
+        let name = choice.map_or(state.choice(environment), |choice| &choice.directory);
+        Some((name.to_owned(), self.policy(state, name)?))
     }
 
     pub(super) fn new_policies(&self) -> usize {
@@ -129,7 +107,7 @@ impl PolicyChanges {
 
     /// Drops what an earlier run has applied.
     pub(super) fn retain_pending(&mut self, state: &ClusterState) {
-        self.policies.retain(|policy| policy.in_cluster(state).as_ref() != Some(&policy.directory));
+        self.policies.retain(|policy| state.policies.get(&policy.name) != Some(&policy.directory));
         self.policy_choices.retain(|choice| state.choice(&choice.name()) != choice.directory);
     }
 
@@ -141,7 +119,7 @@ impl PolicyChanges {
 
     pub(super) fn text(&self, to: &mut dyn Write) -> io::Result<()> {
         for policy in &self.policies {
-            writeln!(to, "{} (needs a cluster admin)", describe(&policy.wanted()))?;
+            writeln!(to, "{} (needs a cluster admin)", describe(&policy.name, &policy.directory))?;
             if let Some(now) = &policy.now {
                 let (now, wanted) = (serde_json::to_vec(now)?, serde_json::to_vec(&policy.directory)?);
                 to.write_all(unified(None, ("the cluster", &now), (POLICY_FILE, &wanted)).as_bytes())?;
@@ -152,9 +130,9 @@ impl PolicyChanges {
         })
     }
 
-    fn policy(&self, state: &ClusterState, name: &str) -> Option<Definition> {
+    fn policy(&self, state: &ClusterState, name: &str) -> Option<Policy> {
         let planned = self.policies.iter().find(|policy| policy.name == name);
-        planned.map(ChangedPolicy::wanted).or_else(|| state.policies.get(name).cloned())
+        planned.map(|policy| &policy.directory).or(state.policies.get(name)).cloned()
     }
 
     fn must_know(&self, state: &ClusterState, environment: &str, policy: &str) -> Result<(), CommandError> {
@@ -170,12 +148,12 @@ impl PolicyChanges {
     }
 }
 
-pub(super) fn describe(policy: &Definition) -> String {
-    format!("policy {}: {}", policy.base.name, summary(policy))
+pub(super) fn describe(name: &str, policy: &Policy) -> String {
+    format!("policy {name}: {}", summary(policy, &[]))
 }
 
-fn regions(policy: &Definition) -> BTreeSet<&String> {
-    policy.base.stages.iter().flat_map(|stage| &stage.regions).collect()
+fn regions(policy: &Policy) -> BTreeSet<&String> {
+    policy.stages.iter().flatten().collect()
 }
 
 impl ChangedChoice {
@@ -203,69 +181,19 @@ impl ChangedChoice {
     }
 }
 
-impl SavedPolicy {
-    pub(super) fn in_cluster(state: &ClusterState, name: &str) -> Option<Self> {
-        state.policies.get(name).map(Self::of)
-    }
-
-    fn of(policy: &Definition) -> Self {
-        let RolloutPolicy { name: _, stages, bake_ms, confirm, guards, switches_now, limits } =
-            policy.base.clone();
-        let PolicyAdditions { stage_bake_ms, required_checks, stops_now, .. } = policy.additions.clone();
-        let stages = stages.into_iter().map(|stage| stage.regions).collect();
-        let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
-        Self {
-            stages,
-            bake_ms,
-            confirm,
-            guards,
-            switches_now,
-            limits,
-            stage_bake_ms,
-            required_checks,
-            stops_now,
-        }
-    }
-}
-
 impl ChangedPolicy {
     pub(super) fn is_outdated(&self, state: &ClusterState) -> bool {
-        self.in_cluster(state) != self.now
+        state.policies.get(&self.name) != self.now.as_ref()
     }
 
     pub(super) async fn apply(&self, client: &Client, output: Output) -> Result<impl View, CommandError> {
         // The plan has checked the regions.
         let request = SetRolloutPolicyRequest { force: true, ..Default::default() };
-        for warning in self.wanted().set(client, request).await.map_err(writes::failed)?.warnings {
+        for warning in
+            self.directory.clone().set(client, &self.name, request).await.map_err(writes::failed)?.warnings
+        {
             output.note(&format!("warning: {warning}"));
         }
-        Ok(line(self, |policy, _| describe(&policy.wanted())))
-    }
-
-    fn in_cluster(&self, state: &ClusterState) -> Option<SavedPolicy> {
-        SavedPolicy::in_cluster(state, &self.name)
-    }
-
-    fn wanted(&self) -> Definition {
-        let SavedPolicy {
-            stages,
-            bake_ms,
-            confirm,
-            guards,
-            switches_now,
-            limits,
-            stage_bake_ms,
-            required_checks,
-            stops_now,
-        } = self.directory.clone();
-        let stages = stages.into_iter().map(|regions| Stage { regions }).collect();
-        let (guards, limits) = (guards.into_iter().collect(), limits.into_iter().collect());
-        let base =
-            RolloutPolicy { name: self.name.clone(), stages, bake_ms, confirm, guards, switches_now, limits };
-        let mut additions = PolicyAdditions::default();
-        additions.stage_bake_ms = stage_bake_ms;
-        additions.required_checks = required_checks;
-        additions.stops_now = stops_now;
-        Definition { base, additions }
+        Ok(line(self, |policy, _| describe(&policy.name, &policy.directory)))
     }
 }

@@ -7,20 +7,18 @@ use meridian_api::views::format_name;
 use meridian_client::proto::admin::ListKeysRequest;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::{Cause, Effect, Mode, PinEffect, WhenBusy, WriteResponse};
-use meridian_client::proto::config::Release;
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Accept, Client, Error};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 use uuid::Uuid;
 
-use super::by_hand::{self, ChangedByHand, MAX_HISTORY};
 use super::cluster::ClusterState;
 use super::diff::unified;
 use super::overrides::Overrides;
 use super::pins::Stop;
 use super::{policies, writes};
-use crate::commands::rollout::settings::Definition;
+use crate::commands::rollout::definition::Policy;
 use crate::commands::{history, write};
 use crate::error::{CommandError, Kind};
 use crate::findings;
@@ -58,6 +56,9 @@ pub(super) struct PlannedRelease {
     /// Makes a repeated `apply` publish only once.
     pub(super) request_id: String,
     pub(super) readers: Readers,
+    /// Of the changed objects.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) descriptions: Vec<String>,
     /// Unified; empty where only the layout or the order of keys differ, or nothing but the format.
     pub(super) diff: String,
     pub(super) warnings: Vec<String>,
@@ -70,15 +71,12 @@ pub(super) struct PlannedAbort {
     pub(super) suffices: bool,
 }
 
-/// The emergency changes that a document would undo. The first two fields include the pins.
+/// The changes that a document would undo.
 #[derive(Debug, Default, Serialize, Deserialize)]
 pub(super) struct Undoes {
     /// Why this document, or a part of it, was taken away before.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) reverted: Option<String>,
-    /// Absent if no object was changed by hand since the last `apply`.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub(super) changed_by_hand: Option<Vec<ChangedByHand>>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) pins: Vec<Stop>,
 }
@@ -102,7 +100,7 @@ pub(super) struct Candidate<'a> {
 
 pub(super) enum Planned {
     Release(Box<PlannedRelease>),
-    /// The write would make no version. Each stop that keeps a flag from being as in the file has a warning.
+    /// The write would make no version. Each pin that keeps a flag from being as in the file has a warning.
     Unchanged {
         stops: Vec<String>,
     },
@@ -153,57 +151,24 @@ impl DryRun {
 }
 
 impl Undoes {
-    /// The changes by hand that only the history tells of.
-    pub(super) fn unpinned(&self) -> impl Iterator<Item = &ChangedByHand> {
-        let is_pinned = |id: &str| self.pins.iter().any(|pin| pin.id == id && !pin.taken_back);
-        self.changed_by_hand.iter().flatten().filter(move |object| !is_pinned(&object.id))
-    }
-
     /// Why the document was taken away, unless a pin says that.
     pub(super) fn unpinned_revert(&self) -> Option<&String> {
         if self.pins.iter().any(|pin| pin.taken_back) { None } else { self.reverted.as_ref() }
     }
 
-    /// `history` begins with the newest release. Without a source, the cluster may have older changes that no pin
-    /// protects, so the history is searched too.
-    pub(super) async fn of(
-        client: &Client,
-        state: &ClusterState,
-        candidate: &Candidate<'_>,
-        history: &[Release],
-        dry_run: &DryRun,
-    ) -> Result<Self, CommandError> {
-        let Candidate { at, format, document, .. } = candidate;
-        let name = at.to_string();
-        let digest = digest(document);
-        let mut undoes = Self { pins: dry_run.stops.clone(), ..Self::default() };
-        if state.has_source(&name) {
-            undoes.reverted = state.superseded(&name, &digest);
-            undoes.changed_by_hand = by_hand::has_any(history).then(Vec::new);
+    pub(super) fn of(state: &ClusterState, candidate: &Candidate<'_>, dry_run: &DryRun) -> Self {
+        let taken_back = dry_run.stops.iter().find(|pin| pin.taken_back);
+        let reverted = if dry_run.is_reverted {
+            state
+                .reverted(&candidate.at.to_string(), &digest(&candidate.document))
+                .or(Some("reverted".to_owned()))
         } else {
-            undoes.reverted = state.reverted(&name, &digest, history);
-            undoes.changed_by_hand = by_hand::undone_by(client, at, history, *format, document).await?;
-            if let Some(objects) = &mut undoes.changed_by_hand {
-                objects.retain(|object| dry_run.kept.iter().all(|stop| stop.id != object.id));
-            }
-        }
-        if dry_run.is_reverted && undoes.reverted.is_none() {
-            undoes.reverted = state.reverted(&name, &digest, &[]).or(Some("reverted".to_owned()));
-        }
-        for pin in &dry_run.stops {
-            if pin.taken_back {
-                undoes.reverted.get_or_insert_with(|| format!("rolled back in part: {}", pin.text));
-                continue;
-            }
-            let objects = undoes.changed_by_hand.get_or_insert_default();
-            if objects.iter().all(|object| object.id != pin.id) {
-                objects.push(ChangedByHand::pinned(pin, history));
-            }
-        }
+            taken_back.map(|pin| format!("rolled back in part: {}", pin.text))
+        };
         // `--over` lifts all pins of an object, so the user must see its stop before choosing that.
         let needs_over = |id: &str| dry_run.stops.iter().any(|pin| pin.id == id && !pin.taken_back);
-        undoes.pins.extend(dry_run.kept.iter().filter(|stop| needs_over(&stop.id)).cloned());
-        Ok(undoes)
+        let stops = dry_run.kept.iter().filter(|stop| needs_over(&stop.id));
+        Self { reverted, pins: dry_run.stops.iter().chain(stops).cloned().collect() }
     }
 }
 
@@ -212,7 +177,7 @@ pub(super) async fn plan(
     client: &Client,
     state: &ClusterState,
     candidate: Candidate<'_>,
-    policy: Option<Definition>,
+    policy: Option<(String, Policy)>,
     overrides: &Overrides,
 ) -> Result<Planned, CommandError> {
     let Candidate { at, format, path, .. } = candidate;
@@ -221,7 +186,8 @@ pub(super) async fn plan(
     let (project, environment) = at.parts();
     let head = state.head(&name);
     let policy = if head.version > 0 { policy } else { None };
-    let dry_run = dry_run(client, state, &candidate, policy.as_ref(), overrides).await;
+    let dry_run =
+        dry_run(client, state, &candidate, policy.as_ref().map(|(name, _)| &**name), overrides).await;
     let dry_run = dry_run.map_err(|error| {
         about(error)
             .hint_if_not_json(format, &format!("name it {environment}.text or {environment}.text.jsonc"))
@@ -231,8 +197,7 @@ pub(super) async fn plan(
         .reverts_rollout()
         .then_some(PlannedAbort { version: response.reverts_rollout, suffices: response.abort_suffices });
     if response.effect() == Effect::Unchanged && aborts.is_none() {
-        let kept =
-            response.warnings.iter().filter(|it| it.rule == rule::PIN_KEPT && !dry_run.kept.is_empty());
+        let kept = response.warnings.iter().filter(|it| it.rule == rule::PIN_KEPT);
         let stops = kept.map(|finding| format!("{at}: {}", findings::line(&finding.clone().into())));
         return Ok(Planned::Unchanged { stops: stops.collect() });
     }
@@ -242,10 +207,9 @@ pub(super) async fn plan(
         sdk_keys = client.keys(message).await.map_err(about)?.len();
     }
     let mut before = Bytes::new();
-    let mut history = Vec::new();
     if head.version > 0 {
         before = history::release(client, at, head.version).await.map_err(about)?.document;
-        history = history::releases(client, at, MAX_HISTORY).await.map_err(about)?;
+        let history = history::releases(client, at, 1).await.map_err(about)?;
         // A lagging node may lack a kill switch.
         if history.first().map(|newest| newest.version) != Some(head.version) {
             let message = format!("{at} changed while the plan was made");
@@ -253,18 +217,17 @@ pub(super) async fn plan(
         }
     }
     let is_abort_alone = aborts.is_some_and(|abort| abort.suffices);
-    let undoes = if is_abort_alone {
-        Undoes::default()
-    } else {
-        Undoes::of(client, state, &candidate, &history, &dry_run).await?
-    };
+    let undoes = if is_abort_alone { Undoes::default() } else { Undoes::of(state, &candidate, &dry_run) };
     // The plan shows these pins itself.
     let warnings = response.warnings.iter().filter(|it| !dry_run.is_reverted || it.rule != rule::PIN_ENDED);
     let shown = format!("{at} version {}", head.version);
-    let file = match &dry_run.kept.iter().map(|stop| clean(&stop.id)).collect::<Vec<_>>()[..] {
-        [] => path.to_owned(),
-        stopped => format!("{path} (stopped whatever these lines say: {})", stopped.join(", ")),
-    };
+    let kept = response.pins.iter().filter(|met| met.effect() == PinEffect::Kept).flat_map(|met| &met.pin);
+    let state_of_kept = if overrides.keep_pins { "kept" } else { "stopped" };
+    let file =
+        match &kept.map(|pin| clean(&pin.id)).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()[..] {
+            [] => path.to_owned(),
+            ids => format!("{path} ({state_of_kept} whatever these lines say: {})", ids.join(", ")),
+        };
     Ok(Planned::Release(Box::new(PlannedRelease {
         project,
         environment,
@@ -273,11 +236,16 @@ pub(super) async fn plan(
         format_now: (head.version > 0 && head.format != format.number())
             .then(|| format_name(head.format).to_owned()),
         needs: dry_run.needs(policy.is_some()),
-        stages: if is_abort_alone { None } else { policy.as_ref().map(policies::describe) },
+        stages: if is_abort_alone {
+            None
+        } else {
+            policy.as_ref().map(|(name, it)| policies::describe(name, it))
+        },
         waits_for: if aborts.is_none() { state.running(&name) } else { None },
         aborts,
         undoes,
         digest: digest(&candidate.document),
+        descriptions: response.descriptions.clone(),
         diff: unified(Some(format), (&shown, &before), (&file, &candidate.document)),
         document: String::from_utf8(candidate.document.into())
             .map_err(|_| CommandError::local("is not UTF-8").about(path))?,
@@ -292,7 +260,7 @@ pub(super) async fn dry_run(
     client: &Client,
     state: &ClusterState,
     candidate: &Candidate<'_>,
-    policy: Option<&Definition>,
+    policy: Option<&str>,
     overrides: &Overrides,
 ) -> Result<DryRun, Error> {
     let name = candidate.at.to_string();
@@ -301,6 +269,8 @@ pub(super) async fn dry_run(
     options.set_mode(Mode::Plan);
     options.expect_version = Some(state.head(&name).version);
     options.reason = "plan".to_owned();
+    options.keep_pins = overrides.keep_pins;
+    options.with_descriptions = true;
     options.allow_new_environment = !state.environments.contains_key(&name);
     let accepted = Accept::ALL.iter().filter(|accept| {
         // A leader of 0.6.0 refuses the name `fault`.
@@ -308,8 +278,8 @@ pub(super) async fn dry_run(
     });
     let fault = Accept::Fault.as_str().to_owned();
     options.accept = accepted.map(|accept| accept.as_str().to_owned()).collect();
-    let known = policy.filter(|policy| state.policies.contains_key(&policy.base.name));
-    options.pace = known.map(|policy| Pace::Policy(policy.base.name.clone()));
+    let known = policy.filter(|name| state.policies.contains_key(*name));
+    options.pace = known.map(|name| Pace::Policy(name.to_owned()));
     // Each option is added only after its refusal, because it hides what the plan has to report.
     let mut response = loop {
         let what = write::document(candidate.format, candidate.document.clone());
@@ -368,6 +338,7 @@ pub(super) mod tests {
             document: "[ ]".into(),
             request_id: "r".into(),
             readers: Readers { regions: vec!["a".into(), "b".into()], sdk_keys: 1 },
+            descriptions: Vec::new(),
             diff: String::new(),
             warnings: vec!["warning: $: odd".into()],
         }

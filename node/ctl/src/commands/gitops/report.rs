@@ -97,6 +97,7 @@ impl PlanView<'_> {
             (None, 0) => writeln!(to, "{name}: the first version")?,
             (None, version) => writeln!(to, "{name}: version {}, after {version}", version + 1)?,
         }
+        change.descriptions.iter().try_for_each(|description| writeln!(to, "  {}", clean(description)))?;
         let keys = if *sdk_keys == 1 { "key" } else { "keys" };
         writeln!(to, "read with {sdk_keys} SDK {keys} in {}", clean(&regions.join(", ")))?;
         if let Some(stages) = &change.stages {
@@ -108,11 +109,7 @@ impl PlanView<'_> {
         if let Some(why) = undoes.unpinned_revert() {
             writeln!(to, "this document was {}\n{} --again", clean(why), verb(overrides.again))?;
         }
-        let pinned = stops(&undoes.pins, overrides, now_ms);
-        let unpinned = undoes
-            .unpinned()
-            .map(|object| format!("{object}, and the file undoes that\n{}", over(&object.id, overrides)));
-        self.remarks(pinned.chain(unpinned).collect(), to)?;
+        self.remarks(stops(&undoes.pins, overrides, now_ms).collect(), to)?;
         self.remarks(change.warnings.clone(), to)?;
         match overrides.missing(change) {
             Some(flags) => writeln!(to, "needs {flags}"),

@@ -4,14 +4,12 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
-use meridian_client::proto::admin_v2::{Origin, WriteResponse};
-use meridian_client::proto::bounds::MAX_TEXT_BYTES;
+use meridian_client::proto::admin_v2::WriteResponse;
 use meridian_client::proto::documents::REST;
 use serde_json::json;
 
 use super::agreement::Subject;
 use super::apply::Applier;
-use super::by_hand::{self, MAX_HISTORY, RECONCILED};
 use super::id_lists::{PlannedList, pin_id};
 use super::plan::Plan;
 use super::policies::ChangedChoice;
@@ -22,7 +20,7 @@ use super::wait::Awaited;
 use super::writes;
 use crate::commands::id_lists::Changed;
 use crate::commands::publish::{Change, ChangeKind};
-use crate::commands::{history, write};
+use crate::commands::write;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::view::line;
@@ -81,7 +79,6 @@ impl Work {
         let version = applier.state.head(&name).version;
         self.agreements
             .retain(|on| !matches!(on, Subject::Document { version: planned, .. } if *planned != version));
-        let may_be_source = self.lists_may_be_source(applier).await?;
         if let Some(choice) = &self.choice {
             applier.made(&choice.apply(client).await?);
             self.choice = None;
@@ -90,12 +87,9 @@ impl Work {
         while let Some(list) = self.lists.front() {
             let mut options = applier.overrides.list_options(&list.pins);
             options.message.clone_from(&applier.message);
-            if !may_be_source {
-                options.set_origin(Origin::Unspecified);
-            }
             list.warnings.iter().for_each(|warning| applier.run.output.note(warning));
             let response = client.write(list.difference.request(options)?).await.map_err(writes::failed)?;
-            applier.made(&Changed::new(list.name().clone(), response));
+            applier.made(&Changed::of_difference(list.summary(), response));
             self.lists.pop_front();
         }
         if let Some(release) = &self.release {
@@ -105,22 +99,10 @@ impl Work {
             applier.made(&Change::written(ChangeKind::Publish, &self.at, response));
             self.release = None;
         }
-        if may_be_source && applier.run.token.has(Right::Publisher) {
+        if applier.run.token.has(Right::Publisher) {
             self.agree(applier).await?;
         }
         Ok(())
-    }
-
-    /// A source ends the protection by the history. So a list makes the files the source only together with a
-    /// document, which has passed that protection, or where that has nothing to protect.
-    async fn lists_may_be_source(&self, applier: &Applier<'_>) -> Result<bool, CommandError> {
-        let name = self.at.to_string();
-        let has_document =
-            self.release.is_some() || self.agreements.iter().any(|on| matches!(on, Subject::Document { .. }));
-        if has_document || applier.state.has_source(&name) || applier.state.head(&name).version == 0 {
-            return Ok(true);
-        }
-        Ok(!by_hand::has_any(&history::releases(applier.run.client, &self.at, MAX_HISTORY).await?))
     }
 
     async fn agree(&mut self, applier: &mut Applier<'_>) -> Result<(), CommandError> {
@@ -136,7 +118,7 @@ impl Work {
             {
                 continue;
             }
-            for pin in on.send(client, &self.at).await? {
+            for pin in on.send(client, &self.at, applier.overrides.keep_pins).await? {
                 let (project, environment) = self.at.parts();
                 let pinned = if pin.id == REST { "the document" } else { &pin.id };
                 let text = format!("{name}: the pin of {pinned} has ended, because the file has its change");
@@ -173,13 +155,9 @@ pub(super) fn parse(name: &str) -> Result<EnvironmentName, CommandError> {
 
 async fn publish(applier: &Applier<'_>, release: &PlannedRelease) -> Result<WriteResponse, CommandError> {
     let mut options = applier.overrides.document_options(&release.undoes.pins);
+    options.with_descriptions = true;
     options.expect_version = Some(release.expect_version);
     options.message.clone_from(&applier.message);
-    // The mark also keeps a commit's subject from passing for a change of objects.
-    if release.undoes.changed_by_hand.is_some() || by_hand::is_change_of_objects(&options.message) {
-        let marked = format!("{RECONCILED} {}", options.message);
-        marked[..marked.floor_char_boundary(MAX_TEXT_BYTES)].trim_end().clone_into(&mut options.message);
-    }
     let what = write::document(release.format, release.document.clone().into());
     let mut request = write::request_to(&release.project, &release.environment, what, options);
     request.request_id.clone_from(&release.request_id);

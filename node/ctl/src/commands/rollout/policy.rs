@@ -14,7 +14,8 @@ use meridian_client::{Client, Error};
 use serde::Serialize;
 use serde_json::json;
 
-use super::settings::{CANARY_STAGE, Definition, Settings};
+use super::definition::Policy;
+use super::settings::{CANARY_STAGE, Settings};
 use super::time_unit::time_unit;
 use crate::error::{CommandError, Kind};
 use crate::exit::examples;
@@ -68,12 +69,12 @@ pub(super) async fn run(client: &Client, command: PolicyCommand, output: Output)
     match command {
         PolicyCommand::Set { name, settings, force, retry } => {
             let usage = |message| CommandError::new(Kind::Usage, message);
-            let mut policy = settings.policy(name.as_str()).map_err(usage)?;
+            let mut policy = settings.policy().map_err(usage)?;
             if let Some(existing) = policies(client, Some(&name)).await?.pop() {
                 policy = settings.amend(existing.policy).map_err(usage)?;
             }
             let request = SetRolloutPolicyRequest { force, request_id: retry.id(), ..Default::default() };
-            output.show(&Policy::from(policy.set(client, request).await?))
+            output.show(&Shown::from(policy.set(client, name.as_str(), request).await?))
         }
         PolicyCommand::Show { name } => {
             let policies = policies(client, name.as_ref()).await?;
@@ -89,7 +90,7 @@ pub(super) async fn run(client: &Client, command: PolicyCommand, output: Output)
                 };
                 return Err(Error::NotFound { reason: reason::UNKNOWN_POLICY.to_owned(), message }.into());
             }
-            output.show(&Policies { policies: policies.into_iter().map(Policy::from).collect() })
+            output.show(&Policies { policies: policies.into_iter().map(Shown::from).collect() })
         }
         PolicyCommand::Remove { name, force, retry } => {
             let policy = Some(RolloutPolicy { name: name.to_string(), ..Default::default() });
@@ -133,7 +134,10 @@ pub(super) async fn choose(
         // The choice is committed. A look-up that fails only shortens the answer.
         Some(base) => {
             let stored = policies(client, Some(name)).await.ok().and_then(|mut policies| policies.pop());
-            summary(&stored.map_or(Definition { base, ..Definition::default() }, |status| status.policy))
+            summary(
+                &stored.map_or_else(|| Policy::from_proto(base, PolicyAdditions::default()), |it| it.policy),
+                &[],
+            )
         }
     };
     output.show(&line(chosen, |_, _| format!("{at} uses policy {name}: {summary}")))
@@ -142,19 +146,38 @@ pub(super) async fn choose(
 async fn policies(client: &Client, name: Option<&Name>) -> Result<Vec<Status>, Error> {
     let described =
         client.describe_rollouts(ListRolloutsRequest { running: true, ..Default::default() }).await?;
-    let is_named = |status: &Status| name.is_none_or(|name| status.policy.base.name == name.as_str());
+    let is_named = |status: &Status| name.is_none_or(|name| status.name == name.as_str());
     Ok(Status::all(&described).filter(is_named).collect())
 }
 
 /// The stages, their bake times, and the guards and options that differ from the default.
-pub(crate) fn summary(policy: &Definition) -> String {
-    Policy::from(Status { policy: policy.clone(), ..Status::default() }).summary()
+pub(crate) fn summary(policy: &Policy, other_regions: &[String]) -> String {
+    let times_ms = policy.bake_times_ms();
+    let stage = |(regions, &bake_ms): (&Vec<String>, _)| {
+        let own = if bake_ms == policy.bake_ms { String::new() } else { format!(" for {}", time(bake_ms)) };
+        regions.join("+") + &own
+    };
+    let mut stages: Vec<_> = policy.stages.iter().zip(&times_ms).map(stage).collect();
+    stages.push(match other_regions {
+        [] => "all others".to_owned(),
+        regions => format!("all others ({})", regions.join(", ")),
+    });
+    let each = if times_ms.iter().all(|it| *it == policy.bake_ms) { "each" } else { "each other stage" };
+    let mut parts = vec![stages.join(" → "), format!("{each} bakes {}", time(policy.bake_ms))];
+    let checks = policy.required_checks.join(", ");
+    parts.extend((!checks.is_empty()).then(|| format!("each waits for `rollout check` of {checks}")));
+    parts.extend(policy.confirm.then(|| "each waits for `rollout advance`".to_owned()));
+    let guards = pairs(policy.guards.iter().filter(|(_, mode)| *mode != "on"));
+    parts.extend((!guards.is_empty()).then(|| format!("guards {guards}")));
+    parts.extend(policy.switches_now.then(|| "enabling and disabling skip the stages".to_owned()));
+    parts.join("; ")
 }
 
 /// A policy with what the cluster knows about it.
 #[derive(Default)]
 pub(crate) struct Status {
-    pub(crate) policy: Definition,
+    pub(crate) name: String,
+    pub(crate) policy: Policy,
     pub(crate) other_regions: Vec<String>,
     pub(crate) environments: u32,
     pub(crate) warnings: Vec<String>,
@@ -163,9 +186,10 @@ pub(crate) struct Status {
 impl Status {
     pub(super) fn new(status: RolloutPolicyStatus, additions: Option<PolicyAdditions>) -> Self {
         let RolloutPolicyStatus { policy, other_regions, environments } = status;
-        let policy =
-            Definition { base: policy.unwrap_or_default(), additions: additions.unwrap_or_default() };
-        Self { policy, other_regions, environments, warnings: Vec::new() }
+        let base = policy.unwrap_or_default();
+        let name = base.name.clone();
+        let policy = Policy::from_proto(base, additions.unwrap_or_default());
+        Self { name, policy, other_regions, environments, warnings: Vec::new() }
     }
 
     pub(crate) fn all(described: &DescribeRolloutsResponse) -> impl Iterator<Item = Self> {
@@ -176,8 +200,11 @@ impl Status {
     }
 }
 
+/// The output of the commands, with the bake time of each stage filled in.
 #[derive(Serialize)]
-struct Policy {
+struct Shown {
+    #[serde(skip)]
+    summary: String,
     name: String,
     stages: Vec<Vec<String>>,
     other_regions: Vec<String>,
@@ -193,55 +220,30 @@ struct Policy {
     warnings: Vec<String>,
 }
 
-impl From<Status> for Policy {
-    fn from(Status { policy, other_regions, environments, warnings }: Status) -> Self {
-        let Definition { base: policy, additions } = policy;
-        let own_ms = |index| additions.stage_bake_ms.get(index).copied().filter(|bake_ms: &u64| *bake_ms > 0);
+impl From<Status> for Shown {
+    fn from(Status { name, policy, other_regions, environments, warnings }: Status) -> Self {
         Self {
-            stage_bake_ms: (0..policy.stages.len())
-                .map(|index| own_ms(index).unwrap_or(policy.bake_ms))
-                .collect(),
-            required_checks: additions.required_checks,
-            name: policy.name,
-            stages: policy.stages.into_iter().map(|stage| stage.regions).collect(),
+            summary: summary(&policy, &other_regions),
+            stage_bake_ms: policy.bake_times_ms(),
+            required_checks: policy.required_checks,
+            name,
+            stages: policy.stages,
             other_regions,
             bake_ms: policy.bake_ms,
             confirm: policy.confirm,
-            guards: policy.guards.into_iter().collect(),
+            guards: policy.guards,
             switches: if policy.switches_now { "now" } else { "stops" },
-            limits: policy.limits.into_iter().collect(),
+            limits: policy.limits,
             environments,
             warnings,
         }
     }
 }
 
-impl Policy {
-    fn summary(&self) -> String {
-        let stage = |(regions, &bake_ms): (&Vec<String>, _)| {
-            let own = if bake_ms == self.bake_ms { String::new() } else { format!(" for {}", time(bake_ms)) };
-            regions.join("+") + &own
-        };
-        let mut stages: Vec<_> = self.stages.iter().zip(&self.stage_bake_ms).map(stage).collect();
-        stages.push(match self.other_regions.as_slice() {
-            [] => "all others".to_owned(),
-            regions => format!("all others ({})", regions.join(", ")),
-        });
-        let each =
-            if self.stage_bake_ms.iter().all(|it| *it == self.bake_ms) { "each" } else { "each other stage" };
-        let mut parts = vec![stages.join(" → "), format!("{each} bakes {}", time(self.bake_ms))];
-        let checks = self.required_checks.join(", ");
-        parts.extend((!checks.is_empty()).then(|| format!("each waits for `rollout check` of {checks}")));
-        parts.extend(self.confirm.then(|| "each waits for `rollout advance`".to_owned()));
-        let guards = pairs(self.guards.iter().filter(|(_, mode)| *mode != "on"));
-        parts.extend((!guards.is_empty()).then(|| format!("guards {guards}")));
-        parts.extend((self.switches == "now").then(|| "enabling and disabling skip the stages".to_owned()));
-        parts.join("; ")
-    }
-
+impl Shown {
     fn headline(&self) -> String {
         let users = if self.environments == 1 { "environment uses" } else { "environments use" };
-        clean(&format!("policy {}: {}; {} {users} it", self.name, self.summary(), self.environments))
+        clean(&format!("policy {}: {}; {} {users} it", self.name, self.summary, self.environments))
             .into_owned()
     }
 }
@@ -255,7 +257,7 @@ fn pairs<'a>(pairs: impl Iterator<Item = (&'a String, impl std::fmt::Display)>) 
     pairs.map(|(name, value)| format!("{name}={value}")).collect::<Vec<_>>().join(",")
 }
 
-impl View for Policy {
+impl View for Shown {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         writeln!(to, "{}", self.headline())?;
         let all_ms: Vec<_> = self.stage_bake_ms.iter().copied().chain([self.bake_ms]).collect();
@@ -283,7 +285,7 @@ impl View for Policy {
 
 #[derive(Serialize)]
 struct Policies {
-    policies: Vec<Policy>,
+    policies: Vec<Shown>,
 }
 
 impl View for Policies {
@@ -303,20 +305,21 @@ mod tests {
     use super::*;
     use crate::view::golden::check;
 
-    fn policy(settings: &str) -> Result<Definition, String> {
-        toml::from_str::<Settings>(settings).unwrap().policy("default")
+    fn policy(settings: &str) -> Result<Policy, String> {
+        toml::from_str::<Settings>(settings).unwrap().policy()
     }
 
     #[test]
     fn policy_matches_golden() {
         let status = Status {
+            name: "default".into(),
             policy: policy("stages = ['canary', 'eu-west']").unwrap(),
             warnings: Vec::new(),
             other_regions: vec!["us-east".into(), "ap-south".into()],
             environments: 14,
         };
         check(
-            &Policy::from(status),
+            &Shown::from(status),
             "policy default: canary → eu-west → all others (us-east, ap-south); each bakes 10 min; 14 environments use it\n\
              a change, unless it is a stop, reaches all regions after 20 min and blocks others for 30. In an emergency: --now --reason TEXT\n",
             r#"{"name":"default","stages":[["canary"],["eu-west"]],"other_regions":["us-east","ap-south"],"bake_ms":600000,"stage_bake_ms":[600000,600000],"required_checks":[],"confirm":false,"guards":{},"switches":"stops","limits":{},"environments":14,"warnings":[]}"#,
@@ -326,7 +329,7 @@ mod tests {
     #[test]
     fn summary_has_the_times_of_stages_and_the_checks() {
         assert_eq!(
-            summary(&policy("stages = ['a+b:30m', 'c']\nrequire = ['errors']").unwrap()),
+            summary(&policy("stages = ['a+b:30m', 'c']\nrequire = ['errors']").unwrap(), &[]),
             "a+b for 30 min → c → all others; each other stage bakes 10 min; each waits for `rollout check` of errors"
         );
     }
@@ -335,7 +338,7 @@ mod tests {
     fn guard_of_named_signal_wins_over_later_common_mode() {
         let policy = policy("stages = ['a + b']\nbake = '150s'\nguard = ['rejected=on', 'off']").unwrap();
         assert_eq!(
-            summary(&policy),
+            summary(&policy, &[]),
             "a+b → all others; each bakes 150 s; guards crash-loop=off,missing-name=off,service-level=off"
         );
     }

@@ -1,13 +1,9 @@
 //! A policy as an operator writes it: the flags of `policy set`, or a table in `rollouts.toml`.
 
 use clap::Args;
-use meridian_client::proto::admin::rollout_policy::Stage;
-use meridian_client::proto::admin::{RolloutPolicy, SetRolloutPolicyRequest};
-use meridian_client::proto::admin_v2::PolicyAdditions;
-use meridian_client::{Client, Error};
 use serde::Deserialize;
 
-use super::policy::Status;
+use super::definition::Policy;
 use crate::flags;
 use crate::names::beginning;
 use crate::text::millis;
@@ -19,28 +15,6 @@ const SIGNALS: [&str; 4] = ["crash-loop", "rejected", "missing-name", "service-l
 
 /// The stage of the canary keys.
 pub(super) const CANARY_STAGE: &str = "@canary";
-
-/// A whole policy.
-#[derive(Clone, Debug, Default, PartialEq)]
-pub(crate) struct Definition {
-    pub(crate) base: RolloutPolicy,
-    pub(crate) additions: PolicyAdditions,
-}
-
-impl Definition {
-    /// Sends it with the options of `request`, and returns it as the leader has completed it.
-    pub(crate) async fn set(
-        self,
-        client: &Client,
-        request: SetRolloutPolicyRequest,
-    ) -> Result<Status, Error> {
-        let request = SetRolloutPolicyRequest { policy: Some(self.base), ..request };
-        let response = client.set_policy(request, self.additions).await?;
-        let base = response.base.unwrap_or_default();
-        let status = base.status.ok_or(Error::Malformed { missing: "policy" })?;
-        Ok(Status { warnings: base.warnings, ..Status::new(status, response.additions) })
-    }
-}
 
 // The flags of `policy set`, and the keys of a table in `rollouts.toml`.
 #[derive(Clone, Debug, Default, Args, Deserialize)]
@@ -80,20 +54,16 @@ pub struct Settings {
 
 impl Settings {
     /// The policy with these settings and the defaults. The leader checks the names in it.
-    pub(crate) fn policy(&self, name: &str) -> Result<Definition, String> {
-        let base = RolloutPolicy { name: name.to_owned(), bake_ms: DEFAULT_BAKE_MS, ..Default::default() };
-        self.amend(Definition { base, ..Definition::default() })
+    pub(crate) fn policy(&self) -> Result<Policy, String> {
+        self.amend(Policy { bake_ms: DEFAULT_BAKE_MS, ..Policy::default() })
     }
 
     /// Without stages, the leader keeps those of the existing policy.
-    pub(super) fn amend(
-        &self,
-        Definition { base: mut policy, mut additions }: Definition,
-    ) -> Result<Definition, String> {
+    pub(super) fn amend(&self, mut policy: Policy) -> Result<Policy, String> {
         let invalid =
             |what: &str, given: &str, advice: &str| format!("{what} is {:?}: {advice}", beginning(given));
         policy.stages.clear();
-        additions.stage_bake_ms.clear();
+        policy.stage_bake_ms.clear();
         for (stage, number) in self.stages.iter().zip(1..) {
             let (stage, bake) =
                 stage.split_once(':').map_or((&**stage, None), |(stage, bake)| (stage, Some(bake.trim())));
@@ -101,22 +71,22 @@ impl Settings {
                 flags::bake_time(bake)
                     .map_err(|advice| invalid(&format!("the bake time of stage {number}"), bake, &advice))
             };
-            additions.stage_bake_ms.push(bake.map(parse).transpose()?.map_or(0, millis));
+            policy.stage_bake_ms.push(bake.map(parse).transpose()?.map_or(0, millis));
             let regions: Vec<_> = stage.split('+').map(|region| region.trim().to_owned()).collect();
             if regions.iter().any(String::is_empty) {
                 return Err(format!(
                     "stage {number} has an empty region: write stages such as canary,eu-west+ap-south"
                 ));
             }
-            policy.stages.push(Stage { regions });
+            policy.stages.push(regions);
         }
-        if additions.stage_bake_ms.iter().all(|bake_ms| *bake_ms == 0) {
-            additions.stage_bake_ms.clear();
+        if policy.stage_bake_ms.iter().all(|bake_ms| *bake_ms == 0) {
+            policy.stage_bake_ms.clear();
         }
         if self.require == ["none"] {
-            additions.required_checks.clear();
+            policy.required_checks.clear();
         } else if !self.require.is_empty() {
-            additions.required_checks.clone_from(&self.require);
+            policy.required_checks.clone_from(&self.require);
         }
         if let Some(bake) = &self.bake {
             policy.bake_ms = millis(flags::bake_time(bake).map_err(|advice| invalid("bake", bake, &advice))?);
@@ -133,7 +103,7 @@ impl Settings {
             None => {}
             Some(how @ ("now" | "stops")) => {
                 policy.switches_now = how == "now";
-                additions.stops_now = how == "stops";
+                policy.stops_now = how == "stops";
             }
             Some(how @ "staged") => {
                 return Err(invalid(
@@ -154,7 +124,7 @@ impl Settings {
                 .ok_or_else(|| invalid("limit", limit, "write a name and a number: growth-percent=100"))?;
             policy.limits.insert(name.to_owned(), value);
         }
-        Ok(Definition { base: policy, additions })
+        Ok(policy)
     }
 }
 
@@ -179,7 +149,7 @@ mod tests {
             ("switches = 'staged'", "leave this setting out"),
             ("limit = ['growth-percent=-1']", "a name and a number"),
         ] {
-            let error = toml::from_str::<Settings>(settings).unwrap().policy("default").unwrap_err();
+            let error = toml::from_str::<Settings>(settings).unwrap().policy().unwrap_err();
             assert!(error.contains(expected), "{settings}: {error}");
         }
     }

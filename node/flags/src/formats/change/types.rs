@@ -2,14 +2,12 @@
 
 use std::collections::HashMap;
 
-use meridian_model::document::Format;
-
 use crate::findings::{Finding, rule};
 use crate::formats::dialect;
 use crate::json::path::Path;
 use crate::json::{Kind, Node};
 use crate::objects::Index;
-use crate::objects::outline::{Outline, Outlined};
+use crate::objects::outline::Outlined;
 
 /// As for the other rules.
 const MAX_FINDINGS: usize = 10;
@@ -20,22 +18,12 @@ const MAX_LEVELS: usize = 16;
 /// Stands for every member of an object.
 const ANY: &str = "*";
 
-/// Whether applications parse values of this format.
-pub fn has_typed_values(format: Format) -> bool {
-    dialect(format).typed_values.is_some()
-}
-
-/// Compares two checked documents. `null` fits every type.
-pub fn changed_types(format: Format, old: &[u8], new: &[u8]) -> Vec<Finding> {
-    let no_outline = &Outline::default();
-    let [old, new] =
-        [old, new].map(|document| Outlined { node: Node::checked(document), outline: no_outline });
-    Search::run(format, old, new)
-}
-
-/// Like [`changed_types`], but it parses only the objects that differ.
-pub fn changed_types_of_indexed(old: &Index, new: &Index) -> Vec<Finding> {
-    Search::run(new.format(), old.root(), new.root())
+/// Parses only the objects that differ. `null` fits every type.
+pub fn changed_types(old: &Index, new: &Index) -> Vec<Finding> {
+    let Some(way) = dialect(new.format()).typed_values else { return Vec::new() };
+    let mut search = Search { old: old.root(), new: new.root(), way, findings: Vec::new() };
+    search.compare(search.old.node, search.new.node, &Path::Root, 0);
+    search.findings
 }
 
 struct Search<'a> {
@@ -46,13 +34,6 @@ struct Search<'a> {
 }
 
 impl<'a> Search<'a> {
-    fn run(format: Format, old: Outlined<'a>, new: Outlined<'a>) -> Vec<Finding> {
-        let Some(way) = dialect(format).typed_values else { return Vec::new() };
-        let mut search = Self { old, new, way, findings: Vec::new() };
-        search.compare(old.node, new.node, &Path::Root, 0);
-        search.findings
-    }
-
     fn compare(&mut self, old: Node<'a>, new: Node<'a>, path: &Path<'_>, level: usize) {
         if old.text() == new.text() || level > MAX_LEVELS || self.findings.len() == MAX_FINDINGS {
             return;
@@ -94,6 +75,8 @@ impl<'a> Search<'a> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use meridian_model::Format;
+
     use super::*;
     use crate::formats;
 
@@ -123,14 +106,10 @@ mod tests {
         ];
         for (format, document, old, new, expected) in cases {
             let [old, new] = [old, new].map(|value| document.replace('X', value));
-            let found = changed_types(format, old.as_bytes(), new.as_bytes());
-            assert_eq!(
-                found.iter().map(|it| it.path.as_str()).collect::<Vec<_>>(),
-                expected,
-                "{old} to {new}"
-            );
-            let [old, new] = [old, new].map(|document| formats::index(format, document.into()).unwrap());
-            assert_eq!(changed_types_of_indexed(&old, &new), found);
+            let [before, after] =
+                [&old, &new].map(|text| formats::index(format, text.clone().into()).unwrap());
+            let paths: Vec<_> = changed_types(&before, &after).into_iter().map(|it| it.path).collect();
+            assert_eq!(paths, expected, "{old} to {new}");
         }
     }
 }

@@ -66,9 +66,9 @@ fn sequence(random: &mut Rng) -> Option<Result<(), String>> {
     let stops_first = random.bool();
     let rolls_back = random.bool();
     let resumes = random.bool();
-    let origin = if rolls_back && random.bool() { Origin::Publish } else { Origin::Apply };
+    let origin = if random.bool() { Origin::Publish } else { Origin::Apply };
 
-    let mut environment = Environment { has_source: true, ..Environment::new(&good) };
+    let mut environment = Environment { makes_pins: true, ..Environment::new(&good) };
     environment.publish(&bad)?;
     if stops_first {
         stop(&mut environment)?;

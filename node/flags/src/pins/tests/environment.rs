@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use meridian_model::Version;
 use meridian_model::facts::Origin;
-use meridian_model::pin::{Cause, Numbered, Pin, PinMode};
+use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::Since;
 use meridian_model::queue::Intent;
 
@@ -24,8 +24,8 @@ pub(super) struct Environment {
     pub(super) has_warned: bool,
     /// The last write has warned that it undoes a pin.
     pub(super) has_undone: bool,
-    /// Edits and rollbacks leave pins, as they do beside git.
-    pub(super) has_source: bool,
+    /// Edits and rollbacks leave pins. The law of a stop is tested without them.
+    pub(super) makes_pins: bool,
 }
 
 impl Environment {
@@ -35,7 +35,7 @@ impl Environment {
             pins: Vec::new(),
             has_warned: false,
             has_undone: false,
-            has_source: false,
+            makes_pins: false,
         }
     }
 
@@ -89,10 +89,11 @@ impl Environment {
                 id,
                 intent: Intent::Stop,
                 is_rollback: false,
+                is_switch: true,
                 maker: maker(Origin::Objects, true),
             })
             .collect();
-        let writer = writer(Origin::Objects, "ann", PinMode::Default);
+        let writer = writer(Origin::Objects, "ann");
         let ruling = judge(&writer, &[], Write::Objects { steps: &steps, named: &named });
         self.pins.extend((0..).zip(ruling.new.pins.into_iter().map(Arc::new)));
         Some(())
@@ -100,7 +101,7 @@ impl Environment {
 
     pub(super) fn resume(&mut self, id: &Id) -> Option<()> {
         let published = stop_of(&self.pins, id)?.published_at(self.version())?;
-        self.change(id, Change::Resume(Resumption { published, before: None }), false)
+        self.change(id, Change::Resume(Resumption::of(published)), false)
     }
 
     pub(super) fn publish(&mut self, sent: &Arc<Index>) -> Option<()> {
@@ -124,7 +125,13 @@ impl Environment {
             _ => Intent::Other,
         };
         let is_rollback = matches!(change, Change::AsIn(_));
-        let named = [Named { id: id.clone(), intent, is_rollback, maker: maker(Origin::Objects, false) }];
+        let named = [Named {
+            id: id.clone(),
+            intent,
+            is_rollback,
+            is_switch: change.is_switch(),
+            maker: maker(Origin::Objects, false),
+        }];
         let mut staying = self.pins.clone();
         staying.retain(|(_, pin)| intent == Intent::Other || pin.id != *id);
         let version = self.version();
@@ -138,14 +145,13 @@ impl Environment {
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
         let Layered { new, published, .. } = layer.edit(&[(id.clone(), change)], options).ok()?;
         let write = Write::Objects { steps: &[Step { old: self.served(), new: &new }], named: &named };
-        let mut writer = writer(Origin::Objects, "ann", PinMode::Default);
-        writer.pinning.source = self.has_source.then_some(Origin::Apply);
-        let ruling = judge(&writer, &self.pins, write);
+        let mut ruling = judge(&writer(Origin::Objects, "ann"), &self.pins, write);
+        ruling.new.pins.retain(|pin| self.makes_pins || pin.cause != Cause::ByHand);
         self.commit(new, Ruling { published: Vec::from_iter(published), ..ruling })
     }
 
     pub(super) fn replace(&mut self, origin: Origin, sent: Arc<Index>, restores: Version) -> Option<()> {
-        if self.pins.is_empty() && !self.has_source {
+        if self.pins.is_empty() && !self.makes_pins {
             return self.commit(sent, Ruling::default());
         }
         let oldest_served = if origin == Origin::Abort { restores } else { self.version() };
@@ -153,12 +159,11 @@ impl Environment {
             served: &self.releases[oldest_served as usize - 1..],
             sent: Some(sent.clone()),
             restores,
-            makes: (self.has_source && origin == Origin::Rollback).then_some(Cause::TakenBack),
+            makes: (self.makes_pins && origin == Origin::Rollback).then_some(Cause::TakenBack),
             maker: &maker(origin, false),
-            keeps_from: None,
         };
-        let principal = if self.has_source { "pipeline" } else { "ann" };
-        let ruling = judge(&writer(origin, principal, PinMode::Default), &self.pins, Write::Document(write));
+        let principal = if self.makes_pins { "pipeline" } else { "ann" };
+        let ruling = judge(&writer(origin, principal), &self.pins, Write::Document(write));
         self.commit(ruling.kept.clone().unwrap_or(sent), ruling)
     }
 

@@ -91,7 +91,6 @@ fn law_of_a_stop_notices_planted_bugs() {
         "edits-see-the-stop",
         "rollback-takes-the-forced-switch",
         "abort-needs-the-added-target",
-        "one-stop-for-both-versions",
         "stop-ignores-its-counterpart",
     ] {
         BUG.set(bug);

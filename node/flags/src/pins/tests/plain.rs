@@ -213,7 +213,7 @@ fn json(text: &str) -> Value {
 #[test]
 fn take_back_pins_the_order_of_members() {
     let routes = |text: &str| index(&format!(r#"{{"routes":{text}}}"#));
-    let apply = writer(Origin::Apply, "pipeline", PinMode::Default);
+    let apply = writer(Origin::Apply, "pipeline");
     for (bad, good, next, expected) in [
         (r#"{"a":1,"b":1}"#, r#"{"b":1,"a":1}"#, r#"{"a":2,"c":1,"b":1}"#, Effect::Stops),
         (r#"{"a":1,"b":1}"#, r#"{"b":1,"a":1}"#, r#"{"b":1,"a":1}"#, Effect::Adopted),
@@ -237,7 +237,7 @@ fn rollback_pins_each_order_of_the_top_level() {
                 entries.join(",")
             });
             let map = |entries: &str| Arc::new(index(&format!("{{{entries}}}")));
-            let mut environment = Environment { has_source: true, ..Environment::new(&map(&good)) };
+            let mut environment = Environment { makes_pins: true, ..Environment::new(&map(&good)) };
             environment.publish(&map(&bad)).unwrap();
             environment.roll_back(1).unwrap();
             let passes = |entries: &str| {

@@ -187,7 +187,7 @@ pub enum Command {
     ///
     /// Run it on the directory as it was last applied. Exits with 0 without drift, and with 2 with drift.
     #[command(after_help = examples!("meridian drift configs"))]
-    Drift(gitops::Configs),
+    Drift(gitops::DriftArgs),
 
     /// Keep an environment in sync with the flags of Statsig, Unleash or flagd
     ///

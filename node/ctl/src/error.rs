@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use meridian_api::released_texts;
 use meridian_api::views::FindingView;
-use meridian_client::Error;
 use meridian_client::proto::admin_v2::{Advice, Remedy};
 use meridian_client::proto::{reason, rule};
+use meridian_client::{Accept, Error};
 use serde::Serialize;
 
 use crate::exit;
@@ -204,6 +204,7 @@ impl CommandError {
         let message = error.to_string();
         match error {
             Error::Refused { reason, findings, current_version, .. } => {
+                let accepts: Vec<_> = findings.iter().map(|it| Accept::of_rule(&it.rule)).collect();
                 let advice = advice.unwrap_or_else(|| released_texts::advice(&reason, &message));
                 let (kind, hint) = match reason.as_str() {
                     reason::VERSION_CONFLICT => {
@@ -232,6 +233,10 @@ impl CommandError {
                     reason::INVALID_DOCUMENT if matches!(&findings[..], [only] if only.rule == DOCUMENT_TOO_LARGE) => {
                         (Kind::DocumentRefused, String::new())
                     }
+                    reason::INVALID_DOCUMENT if !accepts.is_empty() && accepts.iter().all(|it| *it == Some(Accept::UnknownEvaluator)) => {
+                        let hint = "add the evaluator, or accept its absence with `--accept unknown-evaluator`";
+                        (Kind::DocumentRefused, hint.to_owned())
+                    }
                     reason::INVALID_DOCUMENT => {
                         let hint =
                             "correct the document; `meridian publish … --validate-only` checks it without publishing";
@@ -243,7 +248,7 @@ impl CommandError {
                         // The log refuses a concurrent change of the format without findings.
                         let names = if names.is_empty() { "format".to_owned() } else { names.join(",") };
                         let kind = if reason == reason::FORMAT_CHANGE { Kind::Failed } else { Kind::DocumentRefused };
-                        let mut accepts = names.split(',').filter_map(meridian_client::Accept::of_rule);
+                        let mut accepts = names.split(',').filter_map(Accept::of_rule);
                         let why = if accepts.any(|it| it.is_policy_check()) { " --reason TEXT" } else { "" };
                         (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }

@@ -236,7 +236,7 @@ async function stopsAndAborts({ page, meridian, put, step, open, control, press,
   await meridian("rollout", "use", "web/eu", "slow");
   await meridian("flag", "disable", "web/eu", "cart", "-m", "INC-31 <b>twice</b>");
   await meridian("flag", "stop", "web/eu", "gift", "--now", "--reason", "INC-32");
-  const isOff = async (name) => /meridianStop|DISABLED/.test(JSON.stringify(JSON.parse(await meridian("get", "web/eu")).flags[name]));
+  const isOff = async (name) => /"if":\[true,|DISABLED/.test(JSON.stringify(JSON.parse(await meridian("get", "web/eu")).flags[name]));
   const dialog = page.getByRole("dialog");
   await press("Cluster", "link");
   await sees(/web\/eu, version 4 \(now 6\)/);

@@ -165,6 +165,7 @@ fn git_owns_some_flags_while_people_edit_others() {
     at.admin.with_file("object set ENV FILE --now --reason slow", &json!({"entry/chat": false})).ok();
     at.says("plan DIR --keep-pins", 0, &["entry/chat"]);
     at.run("apply DIR --keep-pins").ok();
+    assert_eq!(["drift DIR --keep-pins", "drift DIR"].map(|line| at.run(line).code), [0, 2]);
     assert_eq!((&at.served()["chat"], &at.served()["shop"]["price"]), (&json!(false), &json!(11)));
     at.run("apply DIR").fails(4, &["entry/chat"]);
 }

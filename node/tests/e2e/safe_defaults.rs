@@ -207,6 +207,14 @@ fn disabled_boolean_gives_false_whatever_its_default() {
         at.admin.with_file("publish ENV FILE", &document).fails(4, &["cart off"]);
         at.admin.with_file("publish ENV FILE --keep-pins", &document).ok();
         assert_eq!(gets(), false, "{name}, after a publish");
+        let mut switched = document.clone();
+        match switched.pointer_mut("/flags/cart/state") {
+            Some(state) => *state = "DISABLED".into(),
+            None => switched["feature_gates"]["cart"]["enabled"] = false.into(),
+        }
+        at.admin.with_file("publish ENV FILE", &switched).fails(4, &["meridian get"]);
+        at.admin.with_file("publish ENV FILE --keep-pins", &switched).ok();
+        assert_eq!(gets(), false, "{name}, after a file with only the switch");
         at.run("flag enable ENV cart").ok();
         assert_eq!((gets(), at.served()), (true.into(), document), "{name}");
     }

@@ -223,10 +223,9 @@ impl Pin {
 
     /// What is pinned, in a few words.
     pub fn summary(&self) -> String {
-        const SHOWN_FIELDS: usize = 3;
-        let fields = match &self.pinned {
+        match &self.pinned {
             _ if self.is_of_stop() => return "stopped".to_owned(),
-            Pinned::Object { fields, .. } => fields,
+            Pinned::Object { .. } => {}
             Pinned::WholeList => return "changed by hand".to_owned(),
             Pinned::Ids { added, removed } => {
                 let count = |ids: &BTreeSet<IdHash>, verb| match ids.len() {
@@ -240,14 +239,20 @@ impl Pin {
                     .collect::<Vec<_>>()
                     .join(", ");
             }
-        };
+        }
         let what = match self.cause {
             Cause::Off => "off",
             Cause::TakenBack => "taken back",
             Cause::ByHand => "changed by hand",
         };
+        self.field_names().map_or_else(|| what.to_owned(), |names| format!("{what}: {names}"))
+    }
+
+    /// The first pinned fields, for people. `None` if the pin is of a whole object.
+    pub fn field_names(&self) -> Option<String> {
+        const SHOWN_FIELDS: usize = 3;
         let paths: BTreeSet<_> =
-            fields.iter().map(|field| field.path.join(".")).filter(|it| !it.is_empty()).collect();
+            self.fields().iter().map(|field| field.path.join(".")).filter(|it| !it.is_empty()).collect();
         let shown = paths
             .iter()
             .take(SHOWN_FIELDS)
@@ -255,9 +260,9 @@ impl Pin {
             .collect::<Vec<_>>()
             .join(", ");
         match paths.len() {
-            0 => what.to_owned(),
-            1..=SHOWN_FIELDS => format!("{what}: {shown}"),
-            count => format!("{what}: {shown} and {} more", count - SHOWN_FIELDS),
+            0 => None,
+            1..=SHOWN_FIELDS => Some(shown),
+            count => Some(format!("{shown} and {} more", count - SHOWN_FIELDS)),
         }
     }
 }

@@ -5,7 +5,7 @@ use meridian_flags::objects::{Id, ObjectError, REST};
 use meridian_flags::pins::PinHit;
 use meridian_flags::stop_values::Doubt;
 use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_OBJECTS, MAX_PINS, MAX_REFERENCES};
-use meridian_model::pin::{Pin, Pinned};
+use meridian_model::pin::{Cause, Pin, Pinned};
 use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
 use meridian_proto::admin_v2::{Advice, Remedy};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
@@ -362,7 +362,14 @@ pub(crate) fn describe_pin(pin: &Pin) -> String {
         Pinned::Object { fields, .. } if &*pin.id == REST && fields.iter().all(|it| it.path.is_empty()) => {
             Pin { id: "the document".into(), ..pin.clone() }.to_string()
         }
-        Pinned::Object { .. } | Pinned::WholeList | Pinned::Ids { .. } => pin.to_string(),
+        Pinned::Ids { .. } => format!("{pin} ({})", pin.summary()),
+        Pinned::Object { .. }
+            if pin.cause == Cause::ByHand
+                && let Some(names) = pin.field_names() =>
+        {
+            format!("{pin} ({names})")
+        }
+        Pinned::Object { .. } | Pinned::WholeList => pin.to_string(),
     }
 }
 

@@ -95,6 +95,15 @@ pub struct Configs {
     pub directory: PathBuf,
 }
 
+#[derive(Clone, Debug, Args)]
+pub struct DriftArgs {
+    #[command(flatten)]
+    pub configs: Configs,
+    /// Ignore the edits that `apply --keep-pins` leaves as they are
+    #[arg(long)]
+    pub keep_pins: bool,
+}
+
 pub(crate) async fn plan(client: &Client, args: PlanArgs, output: Output) -> Result<(), Exit> {
     let (token, directory) = read(client, &args.configs.directory, Purpose::Compare).await?;
     let (plan, invalid) = make_plan(client, &token, directory, args.message, args.overrides.into()).await?;

@@ -90,20 +90,29 @@ pub(super) async fn send(client: &Client, request: WriteRequest) -> Result<Write
     let Error::Refused { reason, findings, .. } = &error else { return Err(error.into()) };
     let stops = findings.iter().filter(|finding| finding.rule == rule::PIN_STOPS);
     let ids: BTreeSet<_> = stops.map(|finding| finding.path.as_str()).collect();
-    if ids.is_empty() {
+    let is_policy_only = async || operators::own(client).await.is_ok_and(|own| own.policy_only);
+    if reason == reason::UNACCEPTED_CHANGE && is_policy_only().await {
+        let hint = "correct the file, or let a colleague publish it, because a policy-only token cannot use --accept";
+        return Err(CommandError::from(error).hint(hint));
+    } else if ids.is_empty() {
         return Err(error.into());
     }
     let is_unheld = findings.iter().any(|finding| finding.rule == rule::STOP_UNFORCED);
     // The leader can keep only single objects.
     let can_keep = !keeps_pins && !is_unheld && ids.iter().all(|id| id.contains('/'));
     let keep = if can_keep { ", or add --keep-pins to publish only the rest" } else { "" };
-    let undo = if operators::own(client).await.is_ok_and(|own| own.policy_only) {
+    let undo = if is_policy_only().await {
         ask_a_colleague(&at, ids.into_iter())
     } else {
         overrides(&ids, reason == reason::REVERTED_BEFORE)
     };
-    let fix =
-        if reason == reason::REVERTED_BEFORE { "correct the file" } else { "copy the change into the file" };
+    let fix = if reason == reason::REVERTED_BEFORE {
+        "correct the file".to_owned()
+    } else if is_list {
+        "copy the change into the file".to_owned()
+    } else {
+        format!("copy the change from `meridian get {at}` into the file")
+    };
     let hint = if is_rollback { undo } else { format!("{fix}{keep}; {undo}") };
     Err(CommandError::from(error).hint(hint))
 }

@@ -9,7 +9,7 @@ use meridian_model::ids::Digest;
 use meridian_model::pin::{Field, ValueHash};
 use meridian_model::{Format, Shown};
 
-use super::{Id, Index, Type};
+use super::{Id, Index, STOP_RECORD, Type};
 use crate::json::text::{Layout, canonical, canonical_at, in_order, rewrite};
 use crate::json::{Kind, Node};
 
@@ -191,6 +191,7 @@ pub(crate) fn changed_members(old: &Index, new: &Index, id: &str, values: Values
             format!("{was} → {is}")
         };
         match path {
+            [first, ..] if first == STOP_RECORD => {}
             _ if named.len() == MAX_NAMED => others += 1,
             [] if is_shown => named.push(change()),
             [] => {}

@@ -102,6 +102,9 @@ impl Writer {
                 let is_obsolete = !served.is_empty() && served.iter().all(|it| has_returned(it, pin));
                 if is_obsolete { Some(Effect::Adopted) } else { self.if_undone(pin) }
             }
+            Cause::Off if self.origin != Origin::Mirror && loses_value(served, next, pin) => {
+                self.if_undone(pin)
+            }
             // The pin stays, because a later file may add the flag again.
             Cause::Off if !has_flag(next) => {
                 let is_deleted = served.last().is_some_and(|newest| has_flag(newest));
@@ -299,6 +302,12 @@ fn has_returned(document: &Index, pin: &Pin) -> bool {
         object.is_stopped || !pin.is_in_rules() && object.enabled == Some(false) && !gives_true()
     };
     !document.get(&pin.id).is_none_or(is_off)
+}
+
+/// Whether a disabled flag gives all users one value, and `next` would leave that to each application's default.
+fn loses_value(served: &[&Index], next: &Index, pin: &Pin) -> bool {
+    let is_forced = |document: &Index| document.get(&pin.id).map(|flag| flag.is_stopped);
+    served.last().is_some_and(|newest| is_forced(newest) == Some(true)) && is_forced(next) == Some(false)
 }
 
 /// Whether the whole object is as it was before the pinned change.

@@ -91,8 +91,10 @@ impl Round<'_> {
     }
 
     fn change(&self, id: &Id, pins: &[&Pin]) -> Option<Change> {
-        let has_switch = self.next.get(id).is_some_and(|object| object.enabled.is_some());
-        if has_switch && pins.iter().any(|pin| pin.cause == Cause::Off) {
+        let is_on = self.next.get(id).and_then(|object| object.enabled);
+        // A flag that is off already, and still stops the write, cannot give the pinned value in this form.
+        let can_switch = is_on == Some(true) || is_on.is_some() && self.extent == Extent::Fields;
+        if can_switch && pins.iter().any(|pin| pin.cause == Cause::Off) {
             return Some(if pins.iter().any(|pin| pin.is_in_rules()) {
                 Change::Stop
             } else {

@@ -34,7 +34,9 @@ def check_nothing_is_left(site: Site) -> None:
     # The jobs of the next page take the same numbers and ports.
     site.run("wait")
     site.run("meridian status --wait healthy --timeout 60s")
-    assert json.loads(site.run("meridian get demo/production")) == json.loads(SAMPLE.read_text()), "the sample has changed"
-    assert "demo/production" not in site.run("meridian pin list"), "a pin or a stop is left"
+    served = json.loads(site.run("meridian get demo/production 2>/dev/null"))
+    assert served == json.loads(SAMPLE.read_text()), "the sample has changed"
+    pins = json.loads(site.run("meridian pin list demo/production --output json"))["pins"]
+    assert all(pin["cause"] != "off" for pin in pins), "a flag is left disabled or stopped"
     rehearsal = site.run("meridian flag disable demo/production checkout --validate-only")
     assert "ap-south" not in rehearsal, f"a policy is left: {rehearsal}"

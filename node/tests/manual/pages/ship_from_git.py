@@ -20,7 +20,7 @@ def stop_outlasts_an_apply(site):
 
 def check(site):
     flag = {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "on"}
-    assert json.loads(site.run("meridian get shop/staging")) == {"flags": {"checkout": flag, "banner": flag}}
+    assert json.loads(site.run("meridian get shop/staging 2>/dev/null")) == {"flags": {"checkout": flag, "banner": flag}}
     assert site.run("meridian pin list shop/staging") == "no pins\n"
 
 

@@ -41,7 +41,9 @@ pub(super) fn of_hits(
             (Effect::Kept, None) if pin.cause == Cause::Off => {
                 (rule::PIN_KEPT, format!("it stays off, because {pin}"))
             }
-            (Effect::Kept, None) => (rule::PIN_KEPT, format!("it stays as it is, because {pin}")),
+            (Effect::Kept, None) => {
+                (rule::PIN_KEPT, format!("the pinned change stays, because {}", describe_pin(pin)))
+            }
             (Effect::Stops | Effect::Adopted, _) => return None,
             // The description of the write shows that it changes an edited flag.
             _ if pin.cause == Cause::ByHand => return None,

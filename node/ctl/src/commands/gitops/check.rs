@@ -221,7 +221,7 @@ fn pinned(name: &str, undone: Vec<&Stop>) -> Option<Problem> {
     let ids: BTreeSet<_> = undone.iter().map(|it| &*it.id).collect();
     let flags = ids.into_iter().take(MAX_NAMED).map(|id| format!("--over {}", shell_word(id)));
     let hint = format!(
-        "make the same change in the file, keep it with `--keep-pins`, or undo it with `{}`",
+        "copy the change from `meridian get {name}` into the file, keep it with `--keep-pins`, or undo it with `{}`",
         flags.collect::<Vec<_>>().join(" ")
     );
     let message = format!("a file for {name} would undo a change: {}", texts(&undone));

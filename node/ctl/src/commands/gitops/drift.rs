@@ -9,7 +9,7 @@ use meridian_client::proto::config;
 use meridian_client::{Client, Error};
 use serde::{Serialize, Serializer};
 
-use super::Configs;
+use super::DriftArgs;
 use super::cluster::ClusterState;
 use super::directory::{ConfigFile, LeftOut};
 use super::id_lists::{self, Compared};
@@ -29,21 +29,21 @@ use crate::text::clean;
 use crate::view::View;
 use crate::{exit, input};
 
-pub(crate) async fn drift(client: &Client, args: Configs, output: Output) -> Result<(), Exit> {
-    let (_, directory) = super::read(client, &args.directory, super::Purpose::Compare).await?;
+pub(crate) async fn drift(client: &Client, args: DriftArgs, output: Output) -> Result<(), Exit> {
+    let (_, directory) = super::read(client, &args.configs.directory, super::Purpose::Compare).await?;
     let state = ClusterState::of(client, &directory.projects).await?;
     let (rollouts, unchanged) = PolicyChanges::of(client, &state, &directory).await?;
     let mut drift = Drift { rollouts, unchanged, ..Drift::default() };
+    let mut overrides = Overrides::default();
+    overrides.keep_pins = args.keep_pins;
     let mut stopping = BTreeSet::new();
     for file in &directory.configs {
-        let Some(drifted) = Drifted::of(client, &state, file).await? else { continue };
+        let Some(drifted) = Drifted::of(client, &state, file, &overrides).await? else { continue };
         stopping.extend(drifted.undoes.pins.iter().map(|pin| (file.environment.to_string(), pin.id.clone())));
         drift.environments.push(drifted);
     }
     for file in &directory.lists {
-        let Compared::Different(list) =
-            id_lists::compare(client, &state, file, &Overrides::default()).await?
-        else {
+        let Compared::Different(list) = id_lists::compare(client, &state, file, &overrides).await? else {
             continue;
         };
         stopping.extend(list.pins.iter().map(|pin| (file.environment(), pin.id.clone())));
@@ -129,6 +129,7 @@ impl Drifted {
         client: &Client,
         state: &ClusterState,
         file: &ConfigFile,
+        overrides: &Overrides,
     ) -> Result<Option<Self>, CommandError> {
         let ConfigFile { environment: at, format, path } = file;
         let path = path.to_string_lossy();
@@ -151,7 +152,7 @@ impl Drifted {
         };
         let mut dry_run = DryRun::default();
         if state.has_source(&name) || state.has_pins(&name) {
-            match release::dry_run(client, state, &candidate, None, &Overrides::default()).await {
+            match release::dry_run(client, state, &candidate, None, overrides).await {
                 Ok(answer) => dry_run = answer,
                 // An invalid file differs too. `plan` reports its faults.
                 Err(Error::Refused { .. }) => {}
@@ -160,7 +161,10 @@ impl Drifted {
         }
         let kept = std::mem::take(&mut dry_run.kept);
         let differs_by_stops = !kept.is_empty() && dry_run.changes_nothing();
-        if differs_by_stops && dry_run.agrees_with_stops() {
+        if dry_run.changes_nothing()
+            && dry_run.agrees_with_stops()
+            && (differs_by_stops || overrides.keep_pins)
+        {
             return Ok(None);
         }
         dry_run.stops.extend(kept);

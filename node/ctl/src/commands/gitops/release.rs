@@ -139,7 +139,9 @@ impl DryRun {
     /// Whether the file has off what each stop keeps off. The two can still differ in their form.
     pub(super) fn agrees_with_stops(&self) -> bool {
         let mut kept = self.response.pins.iter().filter(|met| met.effect() == PinEffect::Kept);
-        kept.all(|met| met.is_off && met.pin.as_ref().is_some_and(|pin| pin.gives == "false"))
+        kept.all(|met| {
+            met.pin.as_ref().is_some_and(|pin| pin.gives.is_empty() || met.is_off && pin.gives == "false")
+        })
     }
 
     /// The values of `--accept` that the write needs.

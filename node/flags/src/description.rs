@@ -10,6 +10,9 @@ use crate::objects::{Index, REST, changed_members, edit_between, short_value};
 use crate::rule_model::grammar::is_numbered;
 use crate::rules::{self, BeforeAfter};
 
+const LONG_SUMMARIES_BYTES: usize = 200;
+const FEW_FIELDS_BYTES: usize = 80;
+
 /// Describes an object that differs between the documents. Blocks.
 pub fn describe(old: &Index, new: &Index, id: &str, action: Option<Action>, values: Values) -> String {
     if new.format().is_opaque() && id == REST {
@@ -34,6 +37,16 @@ pub fn describe(old: &Index, new: &Index, id: &str, action: Option<Action>, valu
         (ObjectEdit::Added, _, Some(after)) if values == Values::Shown => format!("added, {after}"),
         (ObjectEdit::Added, _, None) if let Some(after) = json(new) => format!("added, {after}"),
         (ObjectEdit::On, Some(before), Some(after)) if before != after => format!("{before} → {after} (on)"),
+        // One small value would be hard to find in two long summaries.
+        (ObjectEdit::Set, Some(before), Some(after))
+            if values == Values::Shown
+                && before != after
+                && before.len() + after.len() > LONG_SUMMARIES_BYTES
+                && let Some(members) = changed_members(old, new, id, values)
+                && members.len() <= FEW_FIELDS_BYTES =>
+        {
+            members
+        }
         (_, Some(before), Some(after)) if before != after => format!("{before} → {after}"),
         (ObjectEdit::Set, Some(_), Some(_)) if let Some(change) = finer_change(old, new, id, values) => {
             change

@@ -149,8 +149,8 @@ async function colleagues({ page, meridian, put, step, open, control, press, see
   await sees("INC-812 <b>charges twice</b>");
   await press("Review and publish");
   await publish(5);
-  const stored = async () => JSON.parse(await meridian("get", "web/staging")).flags.prices;
-  assert.equal((await stored()).state, "DISABLED");
+  const rules = async () => JSON.stringify(JSON.parse(await meridian("get", "web/staging")).flags.prices.targeting);
+  assert.match(await rules(), /^\{"if":\[true,/);
   await press("Switch on");
   await sees("Switches it ON");
   await publish();
@@ -158,16 +158,16 @@ async function colleagues({ page, meridian, put, step, open, control, press, see
   await inspect("flags-pin");
   await page.keyboard.press("Space");
   await publish(6);
-  assert.equal((await stored()).state, "ENABLED");
+  assert.doesNotMatch(await rules(), /^\{"if":\[true,/);
 
   step("a conflict says who and why, and has two ways out");
-  for (const [description, way] of [["theirs", "Take theirs"], ["theirs again", "Put mine on top"]]) {
-    await sees(way === "Take theirs" ? "Version 6 by" : "Version 7 by");
+  for (const [version, description, way] of [["6", "theirs", "Take theirs"], ["7", "theirs again", "Put mine on top"]]) {
+    await sees(`Version ${version} by`);
     await page.reload();
     await control("textbox", "Percentage of users").fill("30");
     const document = JSON.parse(await meridian("get", "web/staging"));
     document.flags.prices.metadata.description = description;
-    await put("web/staging", "flagd", JSON.stringify(document), "--message", `because of ${description}`);
+    await put("web/staging", "flagd", JSON.stringify(document), "--expect-version", version, "--message", `because of ${description}`);
     await press("Review and publish");
     await sees(`because of ${description}`, page.getByRole("dialog"));
     await press(way);

@@ -13,7 +13,6 @@ use super::support::{
 };
 
 const STOP: &str = "flag stop ENV cart --now --reason INC-812";
-const NO_PINS: [&str; 0] = [];
 
 fn flagd(variants: &Value, default: &Value) -> Value {
     let other = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});

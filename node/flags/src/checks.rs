@@ -7,8 +7,7 @@ mod breakage;
 mod payloads;
 mod rules;
 
-use std::borrow::Cow;
-use std::collections::{BTreeMap, HashMap};
+use std::collections::HashMap;
 
 use serde_json::Value;
 
@@ -19,7 +18,6 @@ pub use rules::{Checked, Maker, Rules};
 use meridian_model::rollout::Limits;
 
 use crate::findings::{Finding, rule};
-use crate::json::Node;
 use crate::json::path::Quoted;
 use crate::objects::{Index, Object, TooManyObjects};
 
@@ -124,11 +122,14 @@ impl<'a> Tally<'a> {
 type Edits<'a> = HashMap<&'a str, Edit>;
 
 fn edits<'a>(old: &'a Index, new: &Index) -> Edits<'a> {
-    let conditions = condition_edits(old, new);
+    // Many objects can share one large condition.
+    let mut conditions = HashMap::new();
     let edits = old.objects().iter().filter(|object| is_counted(object)).filter_map(|before| {
         let after = new.get(&before.id).filter(|after| after.digest != before.digest)?;
-        let of_conditions =
-            new.conditions_of(after).into_iter().filter_map(|key| conditions.get(&*key).copied());
+        let of_conditions = new.conditions_of(after).into_iter().filter_map(|key| {
+            let (before, after) = (old.condition(&key)?, new.condition(&key)?);
+            Some(*conditions.entry(key).or_insert_with(|| Edit::between(before, after)))
+        });
         let edit = of_conditions.fold(Edit::between(old.source(before), new.source(after)), Edit::max);
         Some((&*before.id, edit))
     });
@@ -192,17 +193,6 @@ fn is_blank(value: &Value) -> bool {
         Value::Object(members) => members.is_empty(),
         Value::Bool(_) | Value::Number(_) => false,
     }
-}
-
-/// The edit of each Statsig condition that both documents have.
-fn condition_edits<'a>(old: &'a Index, new: &'a Index) -> BTreeMap<Cow<'a, str>, Edit> {
-    let [old, new] = [old, new].map(|index| {
-        let map = Node::checked(index.document()).member("condition_map");
-        map.into_iter().flat_map(Node::members).collect::<BTreeMap<_, _>>()
-    });
-    old.into_iter()
-        .filter_map(|(key, old)| new.get(&key).map(|new| (key, Edit::between(old.text(), new.text()))))
-        .collect()
 }
 
 fn examples(ids: &[impl AsRef<str>]) -> String {

@@ -44,10 +44,8 @@ pub(super) async fn describe_document(attempt: &Attempt<'_>, new: &Document) -> 
 async fn describe_changes(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<String>> {
     let Attempt { directory, documents, write, .. } = *attempt;
     let old = directory.release(&write.at, directory.head(&write.at))?;
-    let before = documents.index_of(old).await.ok()?.ok()?;
-    let after = documents.index(new).await.ok()?.ok()?;
-    let described = documents.run(move || {
-        let mut changed = changed_ids(&before, &after);
+    let described = documents.compare(old, new, |before, after| {
+        let mut changed = changed_ids(before, after);
         changed.sort_by_key(|it| it.edit != ObjectEdit::Deleted);
         let others = changed.split_off(MAX_DESCRIBED.min(changed.len()));
         let summary = match (others.len(), others.iter().filter(|it| it.edit == ObjectEdit::Deleted).count())
@@ -56,10 +54,10 @@ async fn describe_changes(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<S
             (count, 0) => Some(format!("and {count} more")),
             (count, deleted) => Some(format!("and {count} more, {deleted} of them deleted")),
         };
-        let first = changed.iter().map(|it| describe(&before, &after, &it.id, None, Values::Shown));
-        Ok(first.chain(summary).collect::<Vec<_>>())
+        let first = changed.iter().map(|it| describe(before, after, &it.id, None, Values::Shown));
+        first.chain(summary).collect()
     });
-    described.await.ok()
+    described.await.ok()?.ok()
 }
 
 /// Leaves half of the request's time to the log.
@@ -74,7 +72,6 @@ async fn compare_with_newest(log: &Log<'_>, documents: &Documents<'_>, new: &Doc
     let view = log.view();
     let head = view.directory.head(at);
     let old = view.directory.release(at, head)?;
-    let before = documents.index_of(old).await.ok()?.ok()?;
-    let after = documents.index(new).await.ok()?.ok()?;
-    documents.run(move || Ok(ChangedIds::new(head, &changed_ids(&before, &after)))).await.ok()
+    let changed = documents.compare(old, new, move |old, new| ChangedIds::new(head, &changed_ids(old, new)));
+    changed.await.ok()?.ok()
 }

@@ -3,19 +3,13 @@
 use meridian_flags::checks::{self, Checked, Maker, Rules};
 use meridian_flags::findings::{Finding, Severity};
 use meridian_flags::formats::change::{self, Content};
-use meridian_flags::formats::index;
-use meridian_flags::objects::{Index, TooManyObjects};
 use meridian_flags::stops::removed_safe_values;
 use meridian_model::{Document, EnvironmentRef, Release};
 
 use super::attempt::Attempt;
-use super::documents::Documents;
 use super::targets::Keys;
 use super::validation::id_lists;
 use super::{Kind, Mode, WriteError};
-
-/// Smaller documents without flags are compared in less time than the way to another thread takes.
-const MAX_INLINE_BYTES: u64 = 8 << 10;
 
 /// A document that is to replace another.
 #[derive(Clone, Copy)]
@@ -50,7 +44,7 @@ pub(super) async fn check(
     documents.check_leader_for_commit()?;
     let own_rules = rules.clone();
     // Boxed, so that it does not enlarge the future of a publish.
-    let compared = Box::pin(compare(documents, old, new.document, move |old, new| own_rules.check(old, new)));
+    let compared = Box::pin(documents.compare(old, new.document, move |old, new| own_rules.check(old, new)));
     match compared.await? {
         Ok(Checked { findings: mut found, removed }) => {
             // A payload's growth says nothing new then.
@@ -77,7 +71,7 @@ pub(super) async fn check_rollback(
     let Some(old) = base(attempt) else { return Ok(Vec::new()) };
     let mut findings = check_as_a_whole(attempt, old, new).await?;
     // A rollback does not fail for this warning.
-    if let Ok(Ok(removed)) = compare(attempt.documents, old, new.document, removed_safe_values).await {
+    if let Ok(Ok(removed)) = attempt.documents.compare(old, new.document, removed_safe_values).await {
         findings.extend(removed);
     }
     Ok(findings)
@@ -124,19 +118,4 @@ async fn check_as_a_whole(
         findings.extend(change::emptied(Box::pin(attempt.documents.content(old)).await?, content, accepted));
     }
     Ok(findings)
-}
-
-async fn compare<T: Send + 'static>(
-    documents: &Documents<'_>,
-    old: &Release,
-    new: &Document,
-    work: impl FnOnce(&Index, &Index) -> T + Send + 'static,
-) -> Result<Result<T, TooManyObjects>, WriteError> {
-    let is_small = old.size_bytes.max(new.size_bytes) <= MAX_INLINE_BYTES;
-    if is_small && !old.format.has_flags() && !new.format.has_flags() {
-        let (before, after) = (documents.plain_of(old).await?, documents.plain(new).await?);
-        return Ok(index(old.format, before).and_then(|old| Ok(work(&old, &index(new.format, after)?))));
-    }
-    let (old, new) = (documents.index_of(old).await?, documents.index(new).await?);
-    documents.run(move || Ok(old.and_then(|old| Ok(work(&old, &*new?))))).await
 }

@@ -7,6 +7,7 @@ use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
 use meridian_flags::formats::change::Content;
+use meridian_flags::formats::index;
 use meridian_flags::objects::{Index, TooManyObjects};
 use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, Format, Release};
@@ -24,6 +25,9 @@ pub(super) type Indexed = Result<Arc<Index>, TooManyObjects>;
 
 /// Per operator, so that another operator's plan waits for only a few.
 const MAX_WAITING_DRY_RUNS: usize = 2;
+
+/// Smaller documents without flags are compared in less time than the way to another thread takes.
+const MAX_INLINE_BYTES: u64 = 8 << 10;
 
 /// The documents of one write.
 pub(super) struct Documents<'a> {
@@ -93,6 +97,22 @@ impl<'a> Documents<'a> {
 
     pub(super) async fn index_of(&self, release: &Release) -> Result<Indexed, WriteError> {
         self.index_with((release.format, release.digest), self.stored(release)).await
+    }
+
+    /// Gives blocking work the indexes of a release and of a new document.
+    pub(super) async fn compare<T: Send + 'static>(
+        &self,
+        old: &Release,
+        new: &Document,
+        work: impl FnOnce(&Index, &Index) -> T + Send + 'static,
+    ) -> Result<Result<T, TooManyObjects>, WriteError> {
+        let is_small = old.size_bytes.max(new.size_bytes) <= MAX_INLINE_BYTES;
+        if is_small && !old.format.has_flags() && !new.format.has_flags() {
+            let (before, after) = (self.plain_of(old).await?, self.plain(new).await?);
+            return Ok(index(old.format, before).and_then(|old| Ok(work(&old, &index(new.format, after)?))));
+        }
+        let (old, new) = (self.index_of(old).await?, self.index(new).await?);
+        self.run(move || Ok(old.and_then(|old| Ok(work(&old, &*new?))))).await
     }
 
     /// The index that a change of objects is made on. Fails for a document with too many objects.

@@ -79,12 +79,13 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     let served = attempt.served_already(&document);
     let mut warnings = Vec::new();
     if served.is_none() && !is_repeat {
+        // The comparison comes first, because it derives the new index from the old one, which is much faster.
+        if let Some(old) = base(attempt) {
+            warnings = check(attempt, old, candidate).await?;
+        }
         must_be_stoppable(attempt, &document).await?;
         if valid.has_stop_records {
             must_not_have_ended_stop(attempt, &document).await?;
-        }
-        if let Some(old) = base(attempt) {
-            warnings = check(attempt, old, candidate).await?;
         }
         // A running rollout takes precedence, because `--accept` would not help.
         if let Err(unaccepted) = refuse_unaccepted(at, &warnings) {

@@ -21,8 +21,11 @@ use crate::objects::{Index, Object, REST};
 /// `bound` names the targets that have a key. `change/reference` is left to the check of the whole document,
 /// which finds each such reference.
 pub(super) fn payloads(old: &Index, new: &Index, bound: &BTreeSet<String>, limits: &Limits) -> Vec<Finding> {
+    if bound.is_empty() || old.format() != new.format() {
+        return Vec::new();
+    }
     let targets = reached(old, new, bound);
-    if targets.is_empty() || old.format() != new.format() {
+    if targets.is_empty() {
         return Vec::new();
     }
     let edits = edits(old, new);

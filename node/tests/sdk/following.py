@@ -203,7 +203,7 @@ class Scene:
         self.step("change", self.see, True, "rollback")
 
     def play_stop(self):
-        for command, value in [("stop", False), ("enable", True)]:
+        for command, value in [("stop", False), ("resume", True)]:
             for name in self.places:
                 kind = "flag" if name == "flagd" else FLAGS[name].type
                 self.cluster.meridian("flag", command, f"{name}/live", f"{kind}/{FLAGS[name].name}")

@@ -55,6 +55,7 @@ reasons! {
     NO_EARLIER_VERSION = "no-earlier-version", Log;
     NO_MAJORITY = "no-majority", Node;
     NO_SWITCH = "no-switch", Node;
+    NO_MAJORITY_LEFT = "no-majority-left", Node;
     NO_ROLLOUT = "no-rollout", Node;
     NONE_WOULD_SERVE = "none-would-serve", Node;
     NOT_DELETED = "not-deleted", Log;

@@ -7,7 +7,6 @@ use meridian_proto::admin_v2::{DescribeRolloutsResponse, RolloutAdditions};
 
 pub struct DescribedRollout {
     pub base: Rollout,
-    /// Empty if the policy has none.
     pub additions: RolloutAdditions,
 }
 
@@ -34,8 +33,11 @@ impl DescribedRollout {
         (self.base.version..=self.base.newest_version).contains(&version)
     }
 
-    pub fn total_bake_time(&self) -> Duration {
-        self.bake_times_ms().map(Duration::from_millis).sum()
+    /// The time that healthy stages can take. A client that ends its streams at a deadline, as flagd's providers do
+    /// after ten minutes, begins to prove the version only with its next stream.
+    pub fn longest_time(&self) -> Duration {
+        const LONGEST_PROOF: Duration = Duration::from_secs(600);
+        self.bake_times_ms().map(Duration::from_millis).map(|bake| bake + bake.min(LONGEST_PROOF)).sum()
     }
 
     /// The bake time that is left in all stages of a running rollout.

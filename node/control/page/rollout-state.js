@@ -10,6 +10,10 @@ export const isRunning = (rollout) => rollout?.state === "baking" || rollout?.st
 /** @type {(stage: Stage) => string} */
 export const regions = (stage) => list(stage.regions) || "all other regions";
 
+/** Whether all nodes of a stage have answered that they serve its target version.
+ * @type {(stage: Stage) => boolean} */
+export const hasTarget = ({ nodes, serves, target }) => nodes === 0 || serves === target;
+
 /** The stage of a region, from 1.
  * @type {(rollout: Rollout, region: string) => number} */
 export const stageOf = ({ stages }, region) => stages.findIndex(({ regions }) => regions.includes(region)) + 1 || stages.length;
@@ -55,7 +59,9 @@ export function underWay(rollout, id) {
   const { stage, stages, carries = [], carries_total = 0 } = rollout;
   const isCarried = carries.includes(id);
   if (!isCarried && carries.length === carries_total) return "";
-  const reached = list(stages.slice(0, stage).flatMap(({ regions }) => regions));
-  const where = stage < stages.length ? `${isCarried ? "So far" : "Perhaps"} only in ${reached}` : "In all regions";
+  const begun = stages.slice(0, stage);
+  const targets = stage < stages.length ? list(begun.flatMap(({ regions }) => regions)) : "all regions";
+  const served = stage < stages.length ? `${isCarried ? "So far" : "Perhaps"} only in ${targets}` : "In all regions";
+  const where = begun.every(hasTarget) ? served : `On its way to ${targets}`;
   return `${where}, ${summary(rollout).text}`;
 }

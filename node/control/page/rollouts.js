@@ -44,7 +44,9 @@ function showStage(item, rollout, number) {
   if (number === current) write(time, stands_still ? "verdict unknown" : `${duration(baked_ms)} of ${duration(bake_ms)} baked`);
   else write(time, number < current ? "passed" : stands_still ? "not begun" : `begins ${begins(rollout, number)}`);
   const clients = number > current ? several(stage.clients, "client") : `${count(stage.updated_clients)} of ${several(stage.clients, "client")}`;
-  write(serves, `serves version ${stage.serves}${stage.clients > 0 ? ` to ${clients}` : ""}`);
+  const served = stage.serves === null ? "served version unknown" : `serves version ${stage.serves}`;
+  const target = stage.serves === stage.target ? "" : `, target ${stage.target}`;
+  write(serves, stage.nodes === 0 ? "no nodes" : `${served}${stage.serves !== null && stage.clients > 0 ? ` to ${clients}` : ""}${target}`);
   const isToldAbove = number === current && (stands_still || (hold && state !== "paused"));
   write(result, isToldAbove ? "" : stage.result);
 }

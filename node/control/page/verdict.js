@@ -5,7 +5,7 @@ import { list, several } from "./words.js";
 /**
  * @import {Freshness, Rollout} from "./flags/types.js"
  * @typedef {{id: number, region: string, role: string, is_leader: boolean, healthy: boolean, service: string | null}} Member
- * @typedef {{severity: string, seen: string}} Diagnosis
+ * @typedef {{subject: string, severity: string, seen: string}} Diagnosis
  * @typedef {{status: {nodes: Member[]}, diagnoses: Diagnosis[], freshness: Freshness}} Cluster
  */
 
@@ -65,12 +65,14 @@ export function verdict({ status: { nodes }, diagnoses, freshness }, rollouts) {
   const troubled = problems.flatMap(({ seen }) => seen.match(NAMED_NODES) ?? []).flatMap((ids) => withIds(ids, nodes));
   const limited = nodes.filter((node) => !node.healthy && !troubled.includes(node));
   const held = rollouts?.filter(({ hold }) => hold) ?? [];
+  const rejected = diagnoses.filter(({ subject }) => subject === "rejections");
   const heldIn = new Set(held.flatMap((rollout) => currentRegions(rollout, nodes)));
   /** @type {(what: string, regions: string) => string} */
   const located = (what, regions) => (regions ? `${what} in ${regions}` : what);
   const parts = [
     problems.length > 0 && located(several(problems.length, "problem"), regionsOf(troubled)),
     held.length > 0 && located(`${several(held.length, "rollout")} held`, list([...heldIn])),
+    rejected.length > 0 && `${several(rejected.length, "version")} rejected by clients`,
     limited.length > 0 && located(`${several(limited.length, "node")} limited`, regionsOf(limited)),
   ].filter(Boolean);
   if (parts.length > 0) return { text: parts.join(", "), tone: problems.length > 0 ? "bad" : "odd" };

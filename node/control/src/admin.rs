@@ -216,7 +216,7 @@ calls! {
     use_rollout_policy(UseRolloutPolicyRequest) -> UseRolloutPolicyResponse:
         rollout::policy::use_rollout_policy(&caller, asked).await;
     list_rollouts(ListRolloutsRequest) -> ListRolloutsResponse:
-        rollout::list::list_rollouts(&caller, &asked).await.map(|listed| listed.base.unwrap_or_default());
+        rollout::list::list_rollouts(&caller, &asked, Default::default()).await.map(|listed| listed.base.unwrap_or_default());
     change_rollout(ChangeRolloutRequest) -> ChangeRolloutResponse: rollout::change_rollout(&caller, asked).await;
     list_objects(ListObjectsRequest) -> ListObjectsResponse: objects::list_objects(&caller, asked).await;
     get_objects(GetObjectsRequest) -> GetObjectsResponse: objects::get_objects(&caller, asked).await;

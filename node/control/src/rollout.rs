@@ -3,6 +3,7 @@
 //! | module | subject |
 //! |---|---|
 //! | `survey` | asks all nodes, and sums their counts for operators |
+//! | `arrival` | the verdict on whether a version has arrived |
 //! | `doubts` | the missing and the rejecting clients of a survey |
 //! | `ended_keys` | the clients of revoked, expired and lost keys |
 //! | `denials` | the clients that still ask with such a key |
@@ -26,6 +27,7 @@ use meridian_replication::Handle;
 use meridian_serve::adoption;
 use meridian_serve::observability::diagnosis::Subject;
 
+pub(crate) mod arrival;
 mod controller;
 #[cfg(test)]
 mod count_law;

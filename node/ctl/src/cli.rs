@@ -246,7 +246,7 @@ pub enum Command {
     Drain {
         #[command(flatten)]
         change: drain::DrainArgs,
-        /// Drain even if no serving node would remain
+        /// Drain even if the other voters are no majority, or no serving node would remain
         #[arg(long)]
         force: bool,
     },

@@ -129,6 +129,12 @@ impl CommandError {
         let command = match &*self.reason {
             reason::UNKNOWN_PROJECT => format!("project create {}", shell_word(at.project.as_str())),
             reason::UNKNOWN_ENVIRONMENT => format!("env create {}", shell_word(&at.to_string())),
+            reason::UNKNOWN_OBJECT => {
+                return self.hint(format!(
+                    "`meridian flag list {}` shows what there is",
+                    shell_word(&at.to_string())
+                ));
+            }
             _ => return self,
         };
         self.hint(format!("`meridian project list` shows what there is; `meridian {command}` creates it"))
@@ -280,7 +286,7 @@ impl CommandError {
                     reason::NOT_EXPIRED => "`meridian expired list` shows what there is",
                     reason::UNKNOWN_ISSUER => "`meridian issuer set` adds an issuer, and `meridian issuer allow` a rule",
                     reason::UNKNOWN_KEY => "`meridian key list` shows what there is",
-                    reason::UNKNOWN_OBJECT => "`meridian object list PROJECT/ENV` shows what there is; `meridian flag create PROJECT/ENV NAME` adds a flag; a new id is TYPE/NAME",
+                    reason::UNKNOWN_OBJECT => "`meridian flag list PROJECT/ENV` shows what there is",
                     reason::UNKNOWN_OPERATOR => "`meridian operator list` shows what there is",
                     reason::UNKNOWN_POLICY => "`meridian rollout policy set NAME --stages REGIONS` creates a policy",
                     reason::UNKNOWN_VERSION => "`meridian history PROJECT/ENV` shows what there is",

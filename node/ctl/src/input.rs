@@ -21,7 +21,7 @@ const MAX_DOCUMENT_BYTES: u64 = MAX_LARGE_DOCUMENT_BYTES as u64;
 const MAX_SECRET_BYTES: u64 = 1_024;
 
 /// Holds ten of the largest documents: a file given by mistake does not fill the memory.
-const MAX_PLAN_BYTES: u64 = 256 << 20;
+const MAX_PLAN_BYTES: u64 = 10 * MAX_DOCUMENT_BYTES;
 
 /// The document in this file, or on stdin for `-`, as the cluster will store it.
 pub(crate) fn document(path: &str, format: DocumentFormat) -> Result<Bytes, CommandError> {
@@ -80,12 +80,13 @@ fn too_large(path: &str) -> CommandError {
 }
 
 /// Reads the output of `plan --output json` from a file, or from stdin for `-`.
-pub(crate) fn plan<T: serde::de::DeserializeOwned>(path: &str) -> Result<T, CommandError> {
-    let text = text_file(path, MAX_PLAN_BYTES, |why| CommandError::local(format!("{path:?}: {why}")))?;
-    let text = text.ok_or_else(|| {
+pub(crate) fn plan<T>(path: &str, parse: fn(&str) -> serde_json::Result<T>) -> Result<T, CommandError> {
+    let bytes = exact_file(path, MAX_PLAN_BYTES).map_err(|error| unreadable(path, &error))?;
+    let bytes = bytes.ok_or_else(|| {
         CommandError::local(format!("{path:?} is over {MAX_PLAN_BYTES} bytes: is it a plan?"))
     })?;
-    serde_json::from_str(&text).map_err(|error| {
+    let text = text::decode(&bytes).map_err(|error| CommandError::local(format!("{path:?}: {error}")))?;
+    parse(&text).map_err(|error| {
         CommandError::local(format!("{path:?} is not a plan: {error}")).hint(
             "make one with `meridian plan DIR --output json`; it says nothing when the command line is wrong",
         )

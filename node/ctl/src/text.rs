@@ -144,6 +144,13 @@ pub(crate) fn now_ms() -> u64 {
     millis(SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default())
 }
 
+pub(crate) const UNKNOWN: &str = "unknown";
+
+/// For a fact that no node has reported.
+pub(crate) fn or_unknown(fact: Option<impl ToString>) -> String {
+    fact.map_or_else(|| UNKNOWN.to_owned(), |fact| fact.to_string())
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

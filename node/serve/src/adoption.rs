@@ -16,6 +16,7 @@
 //! | `progress` | which clients of one key have a version |
 //! | `roll_call` | joins the registries of all nodes, and finds the missing clients |
 //! | `history` | when the clients of a key have ended |
+//! | `deadlines` | the streams that their clients end at a deadline |
 //! | `baselines` | the baselines of all nodes, as the leader hands them out |
 //! | `names` | objects for which Statsig SDKs ask |
 //! | `edges` | the same counts from the edges behind this node |
@@ -48,6 +49,7 @@ mod agent;
 mod baselines;
 mod client_id;
 mod clients;
+mod deadlines;
 mod denied;
 mod edges;
 mod handover;
@@ -69,7 +71,6 @@ pub use baselines::Baselines;
 pub use client_id::ClientId;
 pub(crate) use client_id::SESSION_IDS;
 pub use clients::{Clients, Counted, Exposed, TrackedStream};
-pub(crate) use clients::{Renewer, renewal_margin};
 pub use denied::DeniedClient;
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
@@ -169,19 +170,14 @@ impl AdoptionTracker {
 
     /// Frees the counts that have become useless.
     pub async fn sweep(self: Arc<Self>, stopping: CancellationToken) -> Result<(), Infallible> {
-        let (mut ticks, mut seconds) = (crate::ticks(SWEEP_INTERVAL), crate::ticks(Duration::from_secs(1)));
+        let mut ticks = crate::ticks(SWEEP_INTERVAL);
         let running =
             |at: &EnvironmentRef| Some(self.catalog.view().directory.environment(at)?.staged?.version);
         let sweeping = async {
             loop {
-                tokio::select! {
-                    biased;
-                    _ = ticks.tick() => {
-                        self.clients.sweep(running);
-                        self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
-                    }
-                    _ = seconds.tick() => self.clients.expire_renewals(),
-                }
+                ticks.tick().await;
+                self.clients.sweep(running);
+                self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
             }
         };
         stopping.run_until_cancelled(sweeping).await.unwrap_or(Ok(()))

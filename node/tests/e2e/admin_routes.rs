@@ -123,7 +123,7 @@ fn page_sees_what_a_rollout_carries_and_withdraws_a_queued_change() {
         ["objects", "console/rollout", "console/queue"].map(|route| format!("/{route}/{}", at.environment));
     assert_eq!(port.get(&rollout, 200), Value::Null);
     let arrival = format!("/console/arrival/{}", at.environment);
-    let arrived = json!({ "unconfirmed": null, "clients": null, "is_counting": false });
+    let arrived = json!({ "verdict": "reached", "unconfirmed": null, "clients": null, "is_counting": false });
     assert_eq!(port.get(&format!("{arrival}?version=1"), 200), arrived);
     port.get(&arrival, 400);
     port.post(&objects, r#"{"put": {"entry/a": 2}}"#, 200);

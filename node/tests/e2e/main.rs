@@ -88,6 +88,7 @@ mod sign_in;
 mod staleness;
 mod statsig;
 mod statsig_clients;
+mod status;
 mod stop_rule;
 mod stops;
 mod stream_deadlines;

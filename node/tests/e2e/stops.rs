@@ -139,7 +139,7 @@ fn no_write_of_its_author_undoes_a_stop() {
     assert_eq!(team.served()["cart"], json!({"enabled": false, "max": 3}));
     team.ann.run("flag rollback ENV cart --to 1").ok();
     assert_eq!(team.cart_and_price(), (false, 11));
-    team.ann.run("status").says(&["note: stop-stays/live has a stopped flag ("]);
+    team.ann.run("status").says(&["STOPPED: "]);
 
     team.bob.publish(12, 1, "--over cart").says(&["pin/ended"]);
     assert_eq!(team.cart_and_price(), (true, 12));

@@ -1,4 +1,5 @@
-//! Streams that end at their own deadline, as those of flagd's providers do after ten minutes.
+//! Streams that end at their own deadline, as those of flagd's providers do after ten minutes. `sdk/deadlines.py` has
+//! the real providers.
 
 use std::time::Duration;
 
@@ -14,8 +15,8 @@ use crate::support::{CommandOutput, ManualCluster, Node, channel, file, until};
 
 const AT: &str = "shop/flags";
 
-/// A crashed process needs this long to start again. A node waits longer for the stream that continues one.
-const PAUSE: Duration = Duration::from_secs(2);
+/// The providers for Node and Python pause this long after a deadline.
+const PAUSE: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Copy, PartialEq)]
 enum Provider {
@@ -80,7 +81,7 @@ fn roll_out(provider: Provider, has_agent: bool) -> CommandOutput {
 }
 
 #[test]
-fn stream_that_ends_at_its_deadline_is_continued_and_an_earlier_end_is_a_crash() {
+fn stream_that_ends_at_its_deadline_has_survived_and_an_earlier_end_is_a_crash() {
     std::thread::scope(|scope| {
         for has_agent in [false, true] {
             scope.spawn(move || {

@@ -69,12 +69,12 @@ fn inverted_stop_below_state_version_5_is_refused_until_the_upgrade_is_finished(
 }
 
 #[test]
-fn finish_before_the_roll_warns_and_keeps_its_exit_code() {
+fn finish_before_the_roll_fails() {
     let mut cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "5")]);
     run(&cluster, "project create shop").ok();
     let early = run(&cluster, "upgrade finish");
-    assert!(early.code == 0 && early.stderr.contains("the upgrade is not finished"), "{early:#?}");
-    assert_eq!(run(&cluster, "upgrade finish --output json").json()["finished"], false);
+    assert!(early.code == 1 && early.stderr.contains("the upgrade is not finished"), "{early:#?}");
+    assert!(run(&cluster, "upgrade finish --output json").stdout.contains(r#""finished":false"#));
 
     roll(&mut cluster);
     let finished = run(&cluster, "upgrade finish --output json").json();

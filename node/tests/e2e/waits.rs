@@ -27,6 +27,8 @@ enum Clients {
     None,
     Accept,
     Reject,
+    /// Its check outlasts the wait.
+    Slow,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -37,11 +39,12 @@ struct Situation {
     code: i32,
 }
 
-const SITUATIONS: [Situation; 5] = [
+const SITUATIONS: [Situation; 6] = [
     Situation { name: "well", policy: "quick", clients: Clients::Accept, code: 0 },
     Situation { name: "no-policy", policy: "now", clients: Clients::Accept, code: 0 },
     Situation { name: "no-clients", policy: "now", clients: Clients::None, code: 0 },
     Situation { name: "rejected", policy: "now", clients: Clients::Reject, code: 13 },
+    Situation { name: "slow-client", policy: "now", clients: Clients::Slow, code: 11 },
     Situation { name: "reverted", policy: "slow", clients: Clients::Reject, code: 13 },
 ];
 
@@ -79,6 +82,9 @@ impl<'a> Cell<'a> {
             fs::write(&good, flags(10).to_string()).unwrap();
             let check = match situation.clients {
                 Clients::Reject => format!("cmp -s {{}} {} || ! echo the port is wrong", good.display()),
+                Clients::Slow => {
+                    format!("cmp -s {{}} {0} || while [ -e {0} ]; do sleep 0.2; done", good.display())
+                }
                 Clients::Accept | Clients::None => "true {}".to_owned(),
             };
             let key = cluster.key(&environment);
@@ -133,7 +139,7 @@ fn equal_situations_give_equal_exit_codes() {
     for situation in SITUATIONS {
         for_each_command(|command| {
             let cell = Cell::new(&cluster, situation, command);
-            let waited = cell.wait(leader, "2m");
+            let waited = cell.wait(leader, if situation.clients == Clients::Slow { "5s" } else { "2m" });
             assert_eq!(waited.code, situation.code, "{situation:?}: {waited:#?}");
             if situation.name == "rejected" {
                 assert!(waited.stderr.contains("the port is wrong"), "{waited:#?}");
@@ -166,8 +172,7 @@ fn equal_situations_give_equal_exit_codes() {
         staged.run_at(leader, line).ok();
     }
     let aborted = staged.run_at(leader, "rollout abort ENV --reason bad");
-    let warning = format!("region {frozen} is unreachable, so its clients may keep version 3");
-    assert!(aborted.code == 0 && aborted.stderr.contains(&warning), "{aborted:#?}");
+    aborted.says(&["\npending: ", &format!("in {frozen} does not answer, so its clients may not have it")]);
 
     cells[0].run_at(leader, &format!("drain --region {frozen}")).ok();
     for_each_command(|command| cells[command].run_at(leader, &hints[command]).ok());
@@ -206,6 +211,25 @@ fn few_rejections_give_a_warning_and_many_fail_also_twice_in_a_row() {
         );
     }
     publish("bad again", "regions").ok();
+}
+
+#[test]
+fn one_silent_client_among_several_holds_no_wait_but_two_do() {
+    let at = Fixture::empty("waits-silent");
+    let publish = |text: &str| at.cluster.publish(&at.environment, "text", text, &["--wait-for", "8s"]);
+    publish("first").ok();
+    let key = at.cluster.key(&at.environment);
+    let clients = ["one", "two", "three"].map(|name| follower(&at, &key, name, "bad"));
+    at.run("rollout wait ENV --until clients:100%").ok();
+    signal(clients[0].pid(), Signal::STOP);
+    publish("second").says(&["2 of 3 connected clients", "has no answer yet from 1 client"]);
+    signal(clients[1].pid(), Signal::STOP);
+    let late = publish("third");
+    assert!(late.code == 11 && late.stderr.contains("no answer yet from 2 clients"), "{late:#?}");
+    let rolled_back = at.admin.json("rollback ENV");
+    assert_eq!(rolled_back["arrival"]["verdict"], "pending", "{rolled_back}");
+    clients.iter().for_each(|client| signal(client.pid(), Signal::CONT));
+    at.run("rollout wait ENV --until clients:100%").ok();
 }
 
 #[test]

@@ -36,6 +36,8 @@ CHECKS = [
     "specifications",
     "following",
     "counting",
+    "arrivals",
+    "deadlines",
     "gzip_streams",
     "deltas",
 ]

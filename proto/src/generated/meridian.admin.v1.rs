@@ -1025,6 +1025,7 @@ pub mod rollout {
         /// Empty in the last stage: all other regions.
         #[prost(string, repeated, tag = "1")]
         pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        /// The target version. `meridian.admin.v2.StageAnswers` has what the nodes serve.
         #[prost(uint64, tag = "2")]
         pub serves: u64,
         /// While the rollout runs: the clients with a config stream, and those of them that have the new version.

@@ -909,9 +909,12 @@ pub struct Environment {
     pub pins: ::prost::alloc::vec::Vec<Pin>,
     #[prost(message, repeated, tag = "8")]
     pub queue: ::prost::alloc::vec::Vec<QueuedChange>,
-    /// The five oldest stops, also if the request does not name the environment.
+    /// Up to five stops with the newest first, also if the request does not name the environment.
     #[prost(message, repeated, tag = "9")]
-    pub oldest_stops: ::prost::alloc::vec::Vec<Pin>,
+    pub newest_stops: ::prost::alloc::vec::Vec<Pin>,
+    /// Revision 5.
+    #[prost(uint32, tag = "10")]
+    pub stop_count: u32,
     /// It takes documents of up to 25,000,000 bytes instead of 4,190,000.
     #[prost(bool, tag = "20")]
     pub large_documents: bool,
@@ -1252,6 +1255,78 @@ pub struct DescribeRolloutsRequest {
     pub needs: u32,
     #[prost(message, optional, tag = "2")]
     pub base: ::core::option::Option<super::v1::ListRolloutsRequest>,
+    /// Revision 5. If `base` names a version: what `arrival` judges.
+    #[prost(enumeration = "Goal", tag = "3")]
+    pub goal: i32,
+    /// For GOAL_CLIENTS: the share of the clients that must have the version.
+    #[prost(uint32, tag = "4")]
+    pub clients_per_million: u32,
+}
+/// Whether a version has reached a goal. `RolloutProgress` and `ProgressAdditions` have the counts and the laggards.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Arrival {
+    #[prost(enumeration = "arrival::Verdict", tag = "1")]
+    pub verdict: i32,
+    /// More answers are due within seconds, so a caller that shows the counts should ask again.
+    #[prost(bool, tag = "2")]
+    pub is_counting: bool,
+    /// Clients that can report, and have neither accepted nor rejected the version.
+    #[prost(uint64, tag = "3")]
+    pub unanswered_clients: u64,
+    /// The members and edges that should serve the version and are not known to, and their regions.
+    #[prost(uint32, tag = "4")]
+    pub unconfirmed_nodes: u32,
+    #[prost(string, repeated, tag = "5")]
+    pub unconfirmed_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Nested message and enum types in `Arrival`.
+pub mod arrival {
+    #[non_exhaustive]
+    #[derive(
+        Clone,
+        Copy,
+        Debug,
+        PartialEq,
+        Eq,
+        Hash,
+        PartialOrd,
+        Ord,
+        ::prost::Enumeration
+    )]
+    #[repr(i32)]
+    pub enum Verdict {
+        Pending = 0,
+        Reached = 1,
+        /// The version has no rollout, and so many clients reject it that a rollout would be reverted.
+        Rejected = 2,
+        /// It was reverted, aborted or superseded, or is too old to judge.
+        Ended = 3,
+    }
+    impl Verdict {
+        /// String value of the enum field names used in the ProtoBuf definition.
+        ///
+        /// The values are not transformed in any way and thus are considered stable
+        /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+        pub fn as_str_name(&self) -> &'static str {
+            match self {
+                Self::Pending => "VERDICT_PENDING",
+                Self::Reached => "VERDICT_REACHED",
+                Self::Rejected => "VERDICT_REJECTED",
+                Self::Ended => "VERDICT_ENDED",
+            }
+        }
+        /// Creates an enum from field names used in the ProtoBuf definition.
+        pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+            match value {
+                "VERDICT_PENDING" => Some(Self::Pending),
+                "VERDICT_REACHED" => Some(Self::Reached),
+                "VERDICT_REJECTED" => Some(Self::Rejected),
+                "VERDICT_ENDED" => Some(Self::Ended),
+                _ => None,
+            }
+        }
+    }
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1264,7 +1339,7 @@ pub struct DescribeRolloutsResponse {
         ::prost::alloc::string::String,
         PolicyAdditions,
     >,
-    /// By `project/environment`. Only the rollouts whose policy has additions.
+    /// By `project/environment`.
     #[prost(map = "string, message", tag = "3")]
     pub rollouts: ::std::collections::HashMap<
         ::prost::alloc::string::String,
@@ -1282,6 +1357,9 @@ pub struct DescribeRolloutsResponse {
     /// If the request names a version.
     #[prost(message, optional, tag = "7")]
     pub progress: ::core::option::Option<ProgressAdditions>,
+    /// Revision 5. If the request names a version.
+    #[prost(message, optional, tag = "8")]
+    pub arrival: ::core::option::Option<Arrival>,
 }
 /// What the nodes know about the clients in a `RolloutProgress`.
 #[non_exhaustive]
@@ -1316,7 +1394,7 @@ pub struct ProgressAdditions {
     pub unreachable_regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RolloutAdditions {
     /// The bake time of each stage, the last one too.
     #[prost(uint64, repeated, tag = "1")]
@@ -1333,6 +1411,22 @@ pub struct RolloutAdditions {
     /// of members and connected edges, or all regions if there is no other. `@canary` in that stage.
     #[prost(string, repeated, tag = "5")]
     pub regions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Revision 5. One for each stage, while the rollout runs or if the request names a version.
+    #[prost(message, repeated, tag = "6")]
+    pub answers: ::prost::alloc::vec::Vec<StageAnswers>,
+}
+/// What the members and edges of a stage have answered.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct StageAnswers {
+    /// The nodes that were asked, and those of them that have answered.
+    #[prost(uint32, tag = "1")]
+    pub asked: u32,
+    #[prost(uint32, tag = "2")]
+    pub answered: u32,
+    /// The lowest version that they serve. Absent unless all have answered.
+    #[prost(uint64, optional, tag = "3")]
+    pub serves: ::core::option::Option<u64>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2162,6 +2256,46 @@ impl PinEffect {
             "PIN_EFFECT_KEPT" => Some(Self::Kept),
             "PIN_EFFECT_UNDONE" => Some(Self::Undone),
             "PIN_EFFECT_ADOPTED" => Some(Self::Adopted),
+            _ => None,
+        }
+    }
+}
+/// What a wait is for.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Goal {
+    /// All regions serve the version, and its rollout is done. Without a rollout, its clients must not reject it.
+    Done = 0,
+    FirstStage = 1,
+    Regions = 2,
+    /// Rejections leave it pending, because a client may recover.
+    Clients = 3,
+    /// Every node, edge and client has the version. This is the goal of a kill switch, a rollback or an abort.
+    Everywhere = 4,
+}
+impl Goal {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Done => "GOAL_DONE",
+            Self::FirstStage => "GOAL_FIRST_STAGE",
+            Self::Regions => "GOAL_REGIONS",
+            Self::Clients => "GOAL_CLIENTS",
+            Self::Everywhere => "GOAL_EVERYWHERE",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "GOAL_DONE" => Some(Self::Done),
+            "GOAL_FIRST_STAGE" => Some(Self::FirstStage),
+            "GOAL_REGIONS" => Some(Self::Regions),
+            "GOAL_CLIENTS" => Some(Self::Clients),
+            "GOAL_EVERYWHERE" => Some(Self::Everywhere),
             _ => None,
         }
     }

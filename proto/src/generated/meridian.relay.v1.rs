@@ -290,6 +290,9 @@ pub struct KeyReports {
     pub rejecting: u32,
     #[prost(uint32, tag = "4")]
     pub turned: u32,
+    /// Connected clients that can report, and have neither accepted nor rejected the version. Absent from 0.6.0.
+    #[prost(uint32, optional, tag = "5")]
+    pub unanswered: ::core::option::Option<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Rejection {
@@ -461,6 +464,8 @@ pub mod absence {
         Denied = 6,
         /// Its next poll is not overdue yet. It has polled only once, or at a node or an edge that has stopped since.
         PollDue = 7,
+        /// Its stream has just ended at its own deadline, and it pauses before it opens the next one.
+        Reconnecting = 8,
     }
     impl Cause {
         /// String value of the enum field names used in the ProtoBuf definition.
@@ -477,6 +482,7 @@ pub mod absence {
                 Self::PartlyRefused => "CAUSE_PARTLY_REFUSED",
                 Self::Denied => "CAUSE_DENIED",
                 Self::PollDue => "CAUSE_POLL_DUE",
+                Self::Reconnecting => "CAUSE_RECONNECTING",
             }
         }
         /// Creates an enum from field names used in the ProtoBuf definition.
@@ -490,6 +496,7 @@ pub mod absence {
                 "CAUSE_PARTLY_REFUSED" => Some(Self::PartlyRefused),
                 "CAUSE_DENIED" => Some(Self::Denied),
                 "CAUSE_POLL_DUE" => Some(Self::PollDue),
+                "CAUSE_RECONNECTING" => Some(Self::Reconnecting),
                 _ => None,
             }
         }
@@ -527,6 +534,7 @@ pub struct KeyCounts {
     #[prost(message, optional, tag = "4")]
     pub baseline: ::core::option::Option<Baseline>,
     /// Clients that have the version, those that have had it for the proof time, and those that have yet to fetch it.
+    /// `settled` includes the streams that have lately survived until their own deadline, so it may exceed `present`.
     #[prost(uint32, tag = "5")]
     pub present: u32,
     #[prost(uint32, tag = "6")]
@@ -568,6 +576,11 @@ pub struct KeyCounts {
     /// In the last 10 minutes the node has answered a request that belongs to no client.
     #[prost(bool, tag = "20")]
     pub has_single_fetches: bool,
+    /// The streams that have just ended at their own deadline, and whether any has during this rollout.
+    #[prost(uint32, tag = "21")]
+    pub reconnecting: u32,
+    #[prost(bool, tag = "22")]
+    pub has_deadlines: bool,
 }
 /// What a node cannot count again after a restart.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1280,6 +1293,9 @@ pub struct LocalStream {
     /// Its newest document is still on its way.
     #[prost(bool, tag = "14")]
     pub is_unread: bool,
+    /// The client has ended it at its own deadline.
+    #[prost(bool, tag = "15")]
+    pub has_reached_deadline: bool,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LocalPoll {

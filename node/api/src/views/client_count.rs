@@ -1,7 +1,8 @@
 //! How many clients have a version. Stops, waits and the console all say it in these words.
 
 use meridian_proto::admin::RolloutProgress;
-use meridian_proto::admin_v2::ProgressAdditions;
+use meridian_proto::admin_v2::arrival::Verdict;
+use meridian_proto::admin_v2::{DescribeRolloutsResponse, ProgressAdditions};
 use serde::Serialize;
 
 use super::Unconfirmed;
@@ -30,6 +31,11 @@ impl ClientCount {
             unconfirmed: Unconfirmed::from(progress),
             doubts: additions.doubts.clone(),
         }
+    }
+
+    /// `None` if the request has named no version.
+    pub fn of(described: &DescribeRolloutsResponse) -> Option<Self> {
+        Some(Self::new(described.base.as_ref()?.progress.as_ref()?, described.progress.as_ref()?))
     }
 
     /// Whether the numbers are all that there is to say.
@@ -67,6 +73,10 @@ impl ClientCount {
             [count].into_iter().chain(self.unconfirmed.sentence("it")).chain(self.doubts.iter().cloned());
         Some(parts.collect::<Vec<_>>().join("; "))
     }
+}
+
+pub fn verdict_name(verdict: Verdict) -> String {
+    verdict.as_str_name().trim_start_matches("VERDICT_").to_lowercase()
 }
 
 #[cfg(test)]

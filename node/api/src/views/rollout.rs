@@ -40,9 +40,15 @@ pub struct Rollout {
 #[derive(Serialize)]
 pub struct Stage {
     pub regions: Vec<String>,
-    pub serves: u64,
-    pub clients: u64,
-    pub updated_clients: u64,
+    /// The version that the stage should serve.
+    pub target: u64,
+    /// The lowest version that its nodes serve. `None` unless all of them have answered.
+    pub serves: Option<u64>,
+    /// The members and edges of the stage. `None` if they were not asked.
+    pub nodes: Option<u32>,
+    /// Both are `None` if none of its nodes has answered, or if the rollout has ended.
+    pub clients: Option<u64>,
+    pub updated_clients: Option<u64>,
     pub result: String,
     pub bake_ms: u64,
 }
@@ -51,18 +57,23 @@ impl From<DescribedRollout> for Rollout {
     fn from(described: DescribedRollout) -> Self {
         let left_ms = described.left_ms();
         let bake_times_ms: Vec<_> = described.bake_times_ms().collect();
-        let RolloutAdditions { required_checks, missing_checks, .. } = described.additions;
+        let RolloutAdditions { required_checks, missing_checks, answers, .. } = described.additions;
         let rollout = described.base;
         let state = rollout.state();
-        let stage =
-            |(admin::rollout::Stage { regions, serves, clients, updated_clients, result }, bake_ms)| Stage {
+        let stage = |(index, (stage, bake_ms)): (usize, (admin::rollout::Stage, u64))| {
+            let answers = answers.get(index);
+            let is_counted = is_running(state) && answers.is_some_and(|it| it.answered > 0 || it.asked == 0);
+            Stage {
+                regions: stage.regions,
+                target: stage.serves,
+                serves: answers.and_then(|it| it.serves),
+                nodes: answers.map(|it| it.asked),
+                clients: is_counted.then_some(stage.clients),
+                updated_clients: is_counted.then_some(stage.updated_clients),
+                result: stage.result,
                 bake_ms,
-                regions,
-                serves,
-                clients,
-                updated_clients,
-                result,
-            };
+            }
+        };
         Self {
             project: rollout.project,
             environment: rollout.environment,
@@ -74,7 +85,7 @@ impl From<DescribedRollout> for Rollout {
             policy: rollout.policy,
             state,
             stage: rollout.stage,
-            stages: rollout.stages.into_iter().zip(bake_times_ms).map(stage).collect(),
+            stages: rollout.stages.into_iter().zip(bake_times_ms).enumerate().map(stage).collect(),
             bake_ms: rollout.bake_ms,
             baked_ms: rollout.baked_ms,
             left_ms: if is_running(state) { left_ms } else { 0 },

@@ -48,12 +48,13 @@ pub struct Node {
     pub zone: String,
     pub role: String,
     pub is_leader: bool,
-    pub term: u64,
-    pub applied_index: u64,
-    /// Entries behind the longest log seen.
-    pub lag: u64,
-    /// Unix milliseconds; 0 where nothing was applied or nothing is known.
-    pub fresh_as_of: u64,
+    /// Like all that only the node itself knows, `None` if it has not answered.
+    pub term: Option<u64>,
+    pub applied_index: Option<u64>,
+    /// Entries behind the longest log seen. `None` also while the node waits for its first state.
+    pub lag: Option<u64>,
+    /// Unix milliseconds; 0 where nothing was applied.
+    pub fresh_as_of: Option<u64>,
     pub healthy: bool,
     /// Absent where unknown.
     pub pid: Option<u32>,
@@ -61,14 +62,14 @@ pub struct Node {
     pub problem: String,
     pub grpc_address: String,
     pub state_digest: String,
-    pub state_index: u64,
+    pub state_index: Option<u64>,
     pub software_version: String,
     /// `None` if the node is unreachable or has not heard from a leader since it started.
     pub staleness_ms: Option<u64>,
     /// `None` if the node is unreachable.
     pub service: Option<&'static str>,
     /// Config streams that are open on it.
-    pub streams: u64,
+    pub streams: Option<u64>,
     pub peer_address: String,
     /// A learner that asked for a vote and does not have it yet.
     pub wants_vote: bool,
@@ -112,26 +113,28 @@ impl From<ClusterStatusResponse> for Status {
 
 impl From<Message> for Node {
     fn from(node: Message) -> Self {
+        let service = service_name(node.service());
+        let answered = |number: u64| service.map(|_| number);
         Self {
-            service: service_name(node.service()),
+            service,
             id: node.id,
             region: node.region,
             zone: node.zone,
             role: node.role,
             is_leader: node.is_leader,
-            term: node.term,
-            applied_index: node.applied_index,
-            lag: node.lag,
-            fresh_as_of: node.fresh_as_of_ms,
+            term: answered(node.term),
+            applied_index: answered(node.applied_index),
+            lag: answered(node.lag).filter(|_| node.applied_index > 0),
+            fresh_as_of: answered(node.fresh_as_of_ms),
             healthy: node.healthy,
             pid: Some(node.pid).filter(|pid| *pid != 0),
             problem: node.problem,
             grpc_address: node.grpc_address,
             state_digest: node.state_digest,
-            state_index: node.state_index,
+            state_index: answered(node.state_index),
             software_version: node.software_version,
             staleness_ms: node.staleness_ms,
-            streams: node.streams,
+            streams: answered(node.streams),
             peer_address: node.peer_address,
             wants_vote: node.wants_vote,
             answers: node.answers,

@@ -19,12 +19,16 @@ impl Client {
 
     /// Like [`Client::rollouts`], with the bake times of single stages and the required checks.
     pub fn describe_rollouts(&self, base: ListRolloutsRequest) -> Answer<'_, DescribeRolloutsResponse> {
-        Box::pin(async move {
-            let mut message = DescribeRolloutsRequest::default();
-            message.needs = NEEDS;
-            message.base = Some(base);
-            self.caller.read_current(ReadMode::AfterChange, message, rpc!(admin_v2.describe_rollouts)).await
-        })
+        let mut message = DescribeRolloutsRequest::default();
+        message.base = Some(base);
+        self.arrival(message)
+    }
+
+    /// Like [`Client::describe_rollouts`], with the verdict on the version that the request names. A node of 0.6.0 gives
+    /// none, and is passed over if `needs` is 5.
+    pub fn arrival(&self, mut message: DescribeRolloutsRequest) -> Answer<'_, DescribeRolloutsResponse> {
+        message.needs = message.needs.max(NEEDS);
+        Box::pin(self.caller.read_current(ReadMode::AfterChange, message, rpc!(admin_v2.describe_rollouts)))
     }
 
     /// Creates or replaces a policy with its additions.

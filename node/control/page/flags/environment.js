@@ -7,6 +7,11 @@ import { requestBody, SETTINGS, unsendable } from "./changes.js";
 /** @import {Found, Listing, Outcome, Refusal, Rollout} from "./types.js" */
 /** @typedef {Record<string, string | number | null | undefined>} Parameters */
 
+/**
+ * `unconfirmed` names the nodes and edges that may not have it, and `clients` counts. Each is null if there are none.
+ * @typedef {{verdict: string, unconfirmed: string | null, clients: string | null, is_counting: boolean}} Arrival
+ */
+
 /** An edge takes two seconds to confirm a version. */
 const ARRIVAL_PATIENCE_MS = 3_000;
 
@@ -71,16 +76,19 @@ export class Environment extends EventTarget {
    * @type {() => Promise<Rollout | null>} */
   rollout = () => ask(this.route("console/rollout"));
 
+  /** The node's verdict on a kill switch.
+   * @type {(version: number) => Promise<Arrival>} */
+  lookAtArrival = (version) => ask(`${this.route("console/arrival")}?${encoded({ version })}`);
+
   /**
-   * Names the nodes and edges that may lack a stop, and counts the clients that have it.
+   * Asks for a few seconds while the verdict is pending.
    * @param {number} version
-   * @returns {Promise<{ unconfirmed: string | null, clients: string | null }>} Each is null if there are none.
    */
   async arrival(version) {
     const until = Date.now() + ARRIVAL_PATIENCE_MS;
     for (;;) {
-      const { unconfirmed, clients, is_counting } = await ask(`${this.route("console/arrival")}?${encoded({ version })}`);
-      if (!(unconfirmed || is_counting) || Date.now() >= until) return { unconfirmed, clients };
+      const arrival = await this.lookAtArrival(version);
+      if (arrival.verdict !== "pending" || Date.now() >= until) return arrival;
       await new Promise((resolve) => setTimeout(resolve, ARRIVAL_POLL_INTERVAL_MS));
     }
   }

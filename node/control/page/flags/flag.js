@@ -166,7 +166,7 @@ function heading(page, subject) {
 function effectOf(page, subject) {
   const { object, change, preview, problems, warnings, found } = subject;
   const onlyIn = stoppedOnlyIn(page, subject);
-  const progress = !onlyIn && underWay(page.watch.rollout, subject.id);
+  const progress = !onlyIn && !stopOf(found?.pins) && underWay(page.watch.rollout, subject.id);
   const elsewhere = page.watch.news.regions.length > 0 ? " The other regions serve the rules from before the rollout." : "";
   const who = object?.role === "segment" ? "Members now" : onlyIn ? `Users in ${onlyIn} get now` : "Users get now";
   const published = object

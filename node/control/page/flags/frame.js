@@ -1,6 +1,7 @@
 // What surrounds each view: the environment's bar, the state of its newest version, and the unpublished changes.
 
 import { announce, find, mark, write } from "../dom.js";
+import { hasTarget } from "../rollout-state.js";
 import { count, list, person, several } from "../words.js";
 import { button, h, redraw, select, since } from "./html.js";
 import { openQueue } from "./queue.js";
@@ -106,12 +107,13 @@ function statusOf(page) {
   const label = `${count(queued)} queued${queue.some((it) => it.paused) ? ", paused" : ""}`;
   const waiting = queued > 0 && [" · ", button(label, () => openQueue(page), { class: "bare", "data-key": "queue" })];
   if (!rollout) return h("span", {}, `Version ${release.version} by ${person(release.author)}, `, since(release.time_ms), waiting);
+  const hasArrived = watch.rollout?.stages.slice(0, watch.rollout.stage).every(hasTarget);
   const href = `./?${new URLSearchParams({ project: environment.project })}`;
   return h(
     "span",
     { class: "rolling" },
     h("a", { href }, `Rollout of version ${rollout.version}`),
-    regions.length > 0 && ` has reached ${list(regions)}`,
+    regions.length > 0 && ` ${hasArrived ? "has reached" : "is on its way to"} ${list(regions)}`,
     waiting,
   );
 }

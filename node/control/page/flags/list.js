@@ -303,7 +303,7 @@ function cells(page, row, hasKind) {
       { role: "cell" },
       row.summary ? audience(row) : h("span", { class: "empty" }, "–"),
       row.fault && h("small", { class: "odd", title: row.fault }, row.fault),
-      byRegion || underWayNote(watch.rollout, id),
+      byRegion || (!isStopped && underWayNote(watch.rollout, id)),
       pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),
     ),
     h("td", { role: "cell", class: "last" }, last ? [since(last.time_ms), h("small", { title: last.message }, person(last.author))] : "–"),

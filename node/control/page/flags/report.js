@@ -14,12 +14,14 @@ const MAX_DIFF_LINES = 5_000;
 
 /** When users get a change.
  * @type {(outcome: Outcome) => string} */
-export function timing({ blocks_for_ms, rollout, queued, freshness }) {
+export function timing({ blocks_for_ms, rollout, queued, freshness, warnings }) {
   if (freshness?.stale) return "Unknown. It can be published only if a majority of the voters still reach each other.";
   if (queued) {
     const begins = queued.begins_in_ms ? `, in ${duration(queued.begins_in_ms)} at the earliest` : "";
     return `It waits in the queue until the rollout of version ${queued.behind_version} is done${begins}.`;
   }
+  if (blocks_for_ms === 0 && warnings.some(({ rule }) => rule === "stop/waits"))
+    return "Each region gets it when the running rollout reaches that region.";
   if (blocks_for_ms === 0) return `All regions get it immediately.${rollout ? " The running rollout continues with it." : ""}`;
   return `It goes in stages: ${rollout}. Other changes wait for at least ${duration(blocks_for_ms)}.`;
 }

@@ -183,7 +183,7 @@
 
 /** @typedef {Pick<Trial, "outcome" | "value" | "gets" | "because"> & {fractional_hash: string, providers: string}} Alternative */
 
-/** @typedef {{regions: string[], result: string, bake_ms: number}} Stage */
+/** @typedef {{regions: string[], target: number, serves: number | null, nodes: number | null, result: string, bake_ms: number}} Stage */
 
 /**
  * @typedef {object} Rollout

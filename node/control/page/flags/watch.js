@@ -1,6 +1,6 @@
 // Follows an environment: its newest version, its rollout, and whether the node's answers can be trusted.
 
-import { summary } from "../rollout-state.js";
+import { hasTarget, summary } from "../rollout-state.js";
 import { clock, sentence } from "../words.js";
 import { oneAtATime } from "./html.js";
 
@@ -23,6 +23,10 @@ export class Watch extends EventTarget {
    * @type {Refusal | null} */
   rolloutError = null;
   #answeredAt = Date.now();
+  /** The nodes and edges that may not have the newest kill switch. */
+  #withoutStop = "";
+  /** All nodes and edges have confirmed this version. */
+  #confirmedVersion = 0;
 
   /**
    * @param {Environment} environment
@@ -44,19 +48,19 @@ export class Watch extends EventTarget {
     return this.news.release?.version ?? 0;
   }
 
-  /** Why the page may show old flags. Empty if it is up to date. */
+  /** Why the page may show other flags than users get. Empty if there is no such reason. */
   get doubt() {
     if (this.error?.status === 401) return `Your sign-in has ended. What you see is from ${clock(this.#answeredAt)}.`;
     if (this.error) return `${sentence(this.error.message)} What you see is from ${clock(this.#answeredAt)}.`;
     const { stale, text } = this.news.freshness;
-    return stale ? `${sentence(text.replace(/\.$/, ""))} Without a leader nothing can be published, not even a kill switch.` : "";
+    return stale ? `${sentence(text.replace(/\.$/, ""))} Without a leader nothing can be published, not even a kill switch.` : this.#withoutStop;
   }
 
   /** Apart from the poll of the objects, because a silent member delays it by a second. */
   #pollRollout = oneAtATime(async () => {
     /** A view may have drawn the newest objects beside the rollout from before them, so a change of `carries` is news too.
      * @type {(rollout: Rollout | null) => string} */
-    const mark = (rollout) => JSON.stringify(rollout && [summary(rollout).text, rollout.carries, rollout.carries_total]);
+    const mark = (rollout) => JSON.stringify(rollout && [summary(rollout).text, rollout.stages.map(hasTarget), rollout.carries, rollout.carries_total]);
     const before = mark(this.rollout);
     try {
       this.rollout = this.news.rollout && (await this.environment.rollout());
@@ -66,6 +70,15 @@ export class Watch extends EventTarget {
     }
     this.dispatchEvent(new Event("news"));
     if (mark(this.rollout) !== before) this.dispatchEvent(new Event("version"));
+  });
+
+  #pollStop = oneAtATime(async () => {
+    const version = Math.max(0, ...this.news.pins.filter(({ gives }) => gives).map((pin) => pin.version));
+    const arrival = version > this.#confirmedVersion ? await this.environment.lookAtArrival(version).catch(() => null) : null;
+    if (arrival?.is_counting) return;
+    if (arrival && !arrival.unconfirmed) this.#confirmedVersion = version;
+    this.#withoutStop = arrival?.unconfirmed ? sentence(arrival.unconfirmed) : "";
+    this.dispatchEvent(new Event("news"));
   });
 
   poll = oneAtATime(async () => {
@@ -80,6 +93,7 @@ export class Watch extends EventTarget {
       const hadError = this.error !== null;
       this.#report(null);
       this.#pollRollout();
+      this.#pollStop();
       if (hadError || mark(this.news) !== before) this.dispatchEvent(new Event("version"));
     } catch (error) {
       this.#report(/** @type {Refusal} */ (error));

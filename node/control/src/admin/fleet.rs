@@ -32,6 +32,7 @@ pub(super) async fn drain(caller: &Caller, request: DrainRequest) -> Result<Drai
         let view = caller.handle().catalog().view();
         let drained: BTreeSet<u64> = view.directory.fleet().drained().collect();
         must_leave_some(&members, &drained, &nodes)?;
+        must_leave_a_majority(&members, &drained, &nodes)?;
     }
     let mutation = Mutation::Drain { nodes: nodes.clone(), undrain: request.undrain };
     change.commit(mutation).await?;
@@ -150,6 +151,26 @@ fn must_leave_some(members: &[ListedMember], drained: &BTreeSet<u64>, request: &
         reason::NONE_WOULD_SERVE,
         "no node would be left to serve: put another one back into service first, or insist with `--force`",
     ))
+}
+
+/// A voter that is drained already counts as stopped, because its drain has called that safe.
+fn must_leave_a_majority(
+    members: &[ListedMember],
+    drained: &BTreeSet<u64>,
+    request: &[u64],
+) -> Result<(), Status> {
+    let voters: Vec<_> = members.iter().filter(|it| it.voter).map(|it| it.node_id).collect();
+    let stopping: Vec<_> =
+        voters.iter().copied().filter(|id| drained.contains(id) || request.contains(id)).collect();
+    if 2 * stopping.len() < voters.len() || !request.iter().any(|id| voters.contains(id)) {
+        return Ok(());
+    }
+    let text = format!(
+        "without node {}, the other voters are no majority, so stopping them would block all changes: drain fewer voters \
+         at a time and `meridian undrain` each afterwards, or insist with `--force`",
+        list(&stopping)
+    );
+    Err(status::because(Code::FailedPrecondition, reason::NO_MAJORITY_LEFT, text))
 }
 
 /// Regions in order of preference, none twice.

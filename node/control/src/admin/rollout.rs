@@ -20,7 +20,7 @@ use crate::writes::{Conflict, Options, To, What, Write, WriteError};
 pub(crate) mod list;
 pub(crate) mod pending;
 pub(super) mod policy;
-mod wire;
+pub(crate) mod wire;
 
 /// The audit records that are searched for the first attempt of a retry. Each one has to be decoded.
 const MAX_SEARCHED_RECORDS: usize = 1_000;
@@ -91,7 +91,7 @@ pub(super) async fn pass_check(
 pub(crate) fn additions_to(caller: &Caller, answer: &admin::Rollout) -> Option<RolloutAdditions> {
     let at = EnvironmentRef::parse(&answer.project, &answer.environment).ok()?;
     let directory = &caller.handle().catalog().view().directory;
-    wire::rollout_additions(directory, directory.rollout_of(&at, answer.version)?, &Default::default())
+    Some(wire::rollout_additions(directory, directory.rollout_of(&at, answer.version)?, &Default::default()))
 }
 
 /// The first warnings about the pins that an abort has undone. Waits until this node has the abort's release.

@@ -43,7 +43,7 @@ pub(super) async fn environments_json(caller: &Caller, project: &Name) -> Vec<Va
     // Precedes the rollouts, because a new release without its rollout would show regions as lagging.
     let view = caller.handle().catalog().view();
     let asked = ListRolloutsRequest { project: project.to_string(), ..Default::default() };
-    let described = rollouts(caller, &asked).await.unwrap_or_default();
+    let described = rollouts(caller, &asked, Default::default()).await.unwrap_or_default();
     let mut rollouts: BTreeMap<_, _> =
         DescribedRollout::all(&described).map(|it| (it.base.environment.clone(), it)).collect();
     let environments = view

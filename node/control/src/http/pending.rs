@@ -9,7 +9,7 @@ use meridian_model::Role;
 use meridian_proto::admin::ListRolloutsRequest;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
 use meridian_proto::admin_v2::amend_request::Amendment;
-use meridian_proto::admin_v2::{AmendRequest, DescribeRolloutsRequest, Selection};
+use meridian_proto::admin_v2::{AmendRequest, DescribeRolloutsRequest, Goal, Selection};
 use meridian_serve::grpc::lookup;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -68,23 +68,24 @@ async fn rollout(call: Call) -> Result<Response, Status> {
     gateway::respond(move || json).await
 }
 
-/// Names the nodes and edges that are not known to serve a version, and counts the clients that have it.
+/// The verdict on a kill switch. `unconfirmed` names the nodes and edges that are not known to serve it.
 async fn arrival(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, mut query, .. } = call;
     let version = query.parse("version")?.unwrap_or(0);
     query.finish("version")?;
     let mut asked = DescribeRolloutsRequest::default();
     asked.base = Some(ListRolloutsRequest { project, environment, running: false, version });
+    asked.set_goal(Goal::Everywhere);
     let described = session.call(AdminV2::describe_rollouts, asked).await?;
-    let progress = described.base.and_then(|listed| listed.progress);
-    let progress = progress.ok_or_else(|| Status::invalid_argument("the parameter version is missing"))?;
-    let additions = described.progress.unwrap_or_default();
-    let mut count = views::ClientCount::new(&progress, &additions);
+    let mut count = views::ClientCount::of(&described)
+        .ok_or_else(|| Status::invalid_argument("the parameter version is missing"))?;
+    let arrival = described.arrival.unwrap_or_default();
     let unconfirmed = std::mem::take(&mut count.unconfirmed).sentence("the kill switch");
     let json = json!({
+        "verdict": views::verdict_name(arrival.verdict()),
         "unconfirmed": unconfirmed,
         "clients": count.sentence("the kill switch"),
-        "is_counting": additions.awaited_clients > 0,
+        "is_counting": arrival.is_counting,
     });
     gateway::respond(move || json).await
 }

@@ -6,21 +6,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_model::facts::ObjectEdit;
 use meridian_model::pin::Cause;
 use meridian_model::rollout::duration_text;
-use meridian_model::{EnvironmentRef, Name, Version};
+use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::admin_v2::ProgressAdditions;
-use meridian_proto::relay::{Rejection, Roster, VersionUptake};
+use meridian_proto::relay::{Rejection, Roster};
 use meridian_serve::adoption::{self, Missing};
 use meridian_serve::observability::diagnosis::Subject;
 
 use super::denials::{Denied, causes};
-use super::rule::are_too_many;
-use super::survey::{Node, NodeCounts, Survey, absence_text};
+use super::survey::{NodeCounts, Survey, absence_text};
 use super::words::some_of;
 
 impl Survey {
     /// What the nodes know beyond the numbers of [`Self::progress`].
-    pub(crate) fn additions(&self, at: &EnvironmentRef, version: Version) -> ProgressAdditions {
+    pub(super) fn additions(&self, at: &EnvironmentRef, version: Version) -> ProgressAdditions {
         let asked = self.answers(at, version, None);
         let answers: Vec<_> = asked.iter().filter_map(|(node, counts)| Some((*node, (*counts)?))).collect();
         let registries = || answers.iter().filter_map(|(_, counts)| counts.roster.as_ref());
@@ -36,7 +35,6 @@ impl Survey {
         additions.has_silent_node = has_uncounted || self.has_silent_node(at);
         let reports = answers.iter().flat_map(|(_, counts)| &counts.reports);
         additions.rejecting_clients = reports.map(|key| u64::from(key.rejecting)).sum();
-        additions.is_rejected = is_rejected(&answers, additions.reported_clients > 0);
         additions.unreachable_regions = unreachable_regions(&asked);
 
         let mut laggards = answers.iter().flat_map(|(_, counts)| &counts.laggards);
@@ -108,27 +106,6 @@ impl Survey {
         let region = &self.nodes[*answer].region;
         format!("{} with key {} in {region} {}", absence.address, self.key_name(*key), absence_text(absence))
     }
-}
-
-/// Applies the threshold of the guard `rejected` to a version without a rollout.
-///
-/// Like the guard, it leaves out the clients that rejected the previous version too, but only if another client has accepted this
-/// one. No revert has taken the previous version away here, so a second broken version in a row would otherwise pass.
-fn is_rejected(answers: &[(&Node, &VersionUptake)], has_any_accepted: bool) -> bool {
-    #[derive(Default)]
-    struct Sum {
-        clients: u64,
-        rejecting: u64,
-    }
-    let mut sums = BTreeMap::<(&Name, u64), Sum>::new();
-    for (node, counts) in answers {
-        for key in &counts.reports {
-            let sum = sums.entry((&node.region, key.key)).or_default();
-            sum.clients += u64::from(key.clients);
-            sum.rejecting += u64::from(if has_any_accepted { key.turned } else { key.rejecting });
-        }
-    }
-    sums.values().any(|sum| are_too_many(sum.rejecting, sum.clients))
 }
 
 /// The regions whose members could be drained, because no node there answers.

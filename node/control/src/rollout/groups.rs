@@ -206,6 +206,7 @@ impl<'a> Sum<'a> {
     fn add_living(&mut self, counts: &'a KeyCounts) {
         add(&mut self.counts.present, counts.present);
         add(&mut self.counts.settled, counts.settled);
+        add(&mut self.counts.reconnecting, counts.reconnecting);
         add(&mut self.counts.awaited, counts.awaited);
         add(&mut self.counts.short, counts.short);
         add(&mut self.counts.settled_addresses, counts.settled_addresses);
@@ -214,6 +215,7 @@ impl<'a> Sum<'a> {
         add(&mut self.counts.interrupted, counts.interrupted);
         add(&mut self.counts.unconfirmed, counts.unconfirmed);
         self.counts.rounds = self.counts.rounds.max(counts.rounds);
+        self.counts.has_deadlines |= counts.has_deadlines;
         self.counts.is_crowded |= counts.is_crowded;
         self.counts.has_single_fetches |= counts.has_single_fetches;
         self.rejecting.extend(&counts.rejected_by);
@@ -240,6 +242,8 @@ impl<'a> Sum<'a> {
             usual_short: lower_median(self.short),
             // A loop that began in the last minute has not filled a window yet.
             worst_short: self.short.into_iter().fold(self.last_minute.saturating_mul(10), u32::max),
+            // A client that has survived one stream must still be there.
+            settled: self.counts.settled.min(self.counts.present),
             rejecting: self.rejecting.len() as u32,
             turned: self.turned.len() as u32,
             ..self.counts

@@ -130,12 +130,13 @@ impl Evidence<'_> {
         let has_baked = self.rollout.has_baked(self.ticks);
         let clear_ms = proof_ms(self.rollout) / CLEAR_DIVISOR;
         let is_newly_seen = now_ms < *seen.since_ms.get_or_insert(now_ms) + clear_ms;
-        let is_late =
-            has_baked && now_ms >= *seen.baked_at_ms.get_or_insert(now_ms) + clear_ms + ARRIVAL_SLACK_MS;
+        let due_ms = has_baked.then(|| *seen.baked_at_ms.get_or_insert(now_ms) + clear_ms + ARRIVAL_SLACK_MS);
         let mut hold = None;
         let mut waits = false;
         for group in groups {
             let place = (group.region.clone(), group.key);
+            let next_stream_ms = if group.counts.has_deadlines { proof_ms(self.rollout) } else { 0 };
+            let is_late = due_ms.is_some_and(|due_ms| now_ms >= due_ms + next_stream_ms);
             let doubt = |mode| {
                 group.verdicts().into_iter().find_map(|(signal, verdict)| match verdict {
                     Verdict::Unclear(doubt) if self.mode(signal) == mode => Some((signal, doubt)),

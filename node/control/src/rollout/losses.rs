@@ -46,7 +46,7 @@ pub(super) fn awaited(evidence: &Evidence<'_>, groups: &[Group]) -> Option<Strin
     earlier.find_map(|loss| {
         let counts =
             groups.iter().find(|group| is_of(loss, group)).map(|group| group.counts).unwrap_or_default();
-        let back = counts.present.saturating_add(counts.awaited);
+        let back = counts.present.saturating_add(counts.awaited).saturating_add(counts.reconnecting);
         let state = if back < needed(loss.clients) {
             format!("{back} are back; start them again, unless they are gone permanently")
         } else if counts.settled < needed(loss.clients) && rollout.has_baked(ticks) {

@@ -27,6 +27,10 @@ pub(super) struct Counts {
     pub(super) present: u32,
     pub(super) settled: u32,
     pub(super) awaited: u32,
+    /// The streams that have just ended at their own deadline. Their clients may be back already.
+    pub(super) reconnecting: u32,
+    /// Some clients end their streams at a deadline, so they settle only with the first stream that began on the version.
+    pub(super) has_deadlines: bool,
     /// The settled ones that are only an address.
     pub(super) settled_addresses: u32,
     /// How often pollers seemed to restart in the last 10 minutes, and at most in 10 minutes of the hour before.
@@ -93,8 +97,11 @@ pub(super) fn judge_lives(key: &Counts, controls: &Controls) -> Verdict {
 
     // An autoscaler may take a quarter away.
     let excused = ((before / 4.0).round() + lost_elsewhere).min((before / 2.0).floor());
-    let many_missing = present < before - excused;
-    let unreplaced = if key.failed > 0 { key.established.saturating_sub(key.present) } else { 0 };
+    // A client between two streams is not missing, but the key does not pass before it is back.
+    let expected = key.present.saturating_add(key.reconnecting);
+    let many_missing = f64::from(expected) < before - excused;
+    let unreplaced = if key.failed > 0 { key.established.saturating_sub(expected) } else { 0 };
+    let awaits_clients = present < before - excused || (key.failed > 0 && key.present < key.established);
     let lasting = f64::from(key.steady).max(before - key.usual_ends);
     let loops = key.rounds >= 3 && short > 3.0 * short_elsewhere.max(key.worst_short.into()) + 2.0;
     let may_loop = key.rounds >= 2 && short > 3.0 * short_elsewhere.max(key.usual_short.into());
@@ -113,7 +120,7 @@ pub(super) fn judge_lives(key: &Counts, controls: &Controls) -> Verdict {
         Verdict::Unclear(Doubt::MayLoop)
     } else if most_failed {
         Verdict::Unclear(Doubt::MostFailed)
-    } else if settled < lasting - excused || (key.settled == 0 && key.awaited > 0) {
+    } else if awaits_clients || settled < lasting - excused || (key.settled == 0 && key.awaited > 0) {
         Verdict::Unclear(Doubt::Settling)
     } else if key.settled > key.settled_addresses {
         Verdict::Good

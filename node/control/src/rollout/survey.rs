@@ -8,7 +8,7 @@ use meridian_model::{EnvironmentRef, KeyId, KeyKind, Name, Version};
 use meridian_proto::admin::RolloutProgress;
 use meridian_proto::admin::rollout::Stage;
 use meridian_proto::admin::rollout_progress::Laggard;
-use meridian_proto::admin_v2::Edge;
+use meridian_proto::admin_v2::{Edge, StageAnswers};
 use meridian_proto::raft::{RolloutHold, UptakeRequest};
 use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{
@@ -36,7 +36,7 @@ const EDGE_SILENT_MS: u64 = 4_000;
 const EDGE_GONE_MS: u64 = 600_000;
 
 /// Fits on a screen.
-const MAX_LAGGARDS: usize = 20;
+pub(super) const MAX_LAGGARDS: usize = 20;
 
 #[derive(Default)]
 pub struct Survey {
@@ -327,8 +327,28 @@ impl Survey {
         described
     }
 
-    /// How far a version has come. Leaves `state` and `reason` to the caller.
-    pub fn progress(
+    /// What the nodes of a stage serve. The survey may have asked about any version of the environment.
+    pub(crate) fn stage_answers(&self, at: &EnvironmentRef, rollout: &Rollout, stage: u32) -> StageAnswers {
+        let environment = at.to_string();
+        let served = |node: &Node| {
+            let answers = || node.versions.iter().filter(|((at, _), _)| *at == environment).map(|(_, it)| it);
+            let is_exposed = answers().flat_map(|it| &it.trial).any(|it| it.is_exposed);
+            if rollout.is_running() && rollout.policy.is_canary_stage(stage) && is_exposed {
+                return Some(rollout.newest);
+            }
+            answers().map(|it| it.serves).min().filter(|_| node.silent_ms.is_none() && !node.is_ahead)
+        };
+        let nodes = self.of_stage(at, rollout, stage).into_iter().map(|(node, _)| node);
+        let served: Vec<_> = nodes.map(served).collect();
+        let mut answers = StageAnswers::default();
+        answers.asked = served.len() as u32;
+        answers.answered = served.iter().flatten().count() as u32;
+        answers.serves = served.into_iter().min().flatten();
+        answers
+    }
+
+    /// How far a version has come, with all nodes among its laggards. Leaves `state` and `reason` to the caller.
+    pub(super) fn progress(
         &self,
         at: &EnvironmentRef,
         version: Version,
@@ -381,7 +401,6 @@ impl Survey {
             }
         }
         regions.retain(|_, serves| *serves != Some(true));
-        nodes.truncate(MAX_LAGGARDS / 2);
         RolloutProgress {
             in_first_stage: regions
                 .keys()
@@ -389,13 +408,13 @@ impl Survey {
             in_all_regions: regions.is_empty(),
             clients: sum(&answers, |it| it.clients),
             updated_clients: sum(&answers, |it| it.updated),
-            laggards: nodes.into_iter().chain(clients).take(MAX_LAGGARDS).collect(),
+            laggards: nodes.into_iter().chain(clients.into_iter().take(MAX_LAGGARDS)).collect(),
             ..RolloutProgress::default()
         }
     }
 
     /// Whether a client lacks this version because it rejects what it was sent.
-    pub fn is_rejected(&self, at: &EnvironmentRef, version: Version) -> bool {
+    pub(super) fn is_rejected(&self, at: &EnvironmentRef, version: Version) -> bool {
         let counts = self.answers(at, version, None).into_iter().filter_map(|(_, counts)| counts);
         counts.flat_map(|counts| &counts.laggards).any(|client| client.rejected.is_some())
     }
@@ -505,6 +524,7 @@ pub(super) fn absence_text(absence: &Absence) -> String {
         Cause::Refused => "was refused by a limit",
         Cause::PartlyRefused => "had some requests refused by a limit",
         Cause::Denied => "was denied",
+        Cause::Reconnecting => "began to reconnect",
         Cause::NoPoll | Cause::PollDue => "last polled",
     };
     format!("{agent}{event} {} ago", duration_text(absence.ended_ago_ms / 1_000))

@@ -70,6 +70,13 @@ pub(crate) async fn run(
         return Err(goal.not_in_time(&missing).into());
     }
     if goal == Goal::Drained && Votes::without(&targets, &nodes).are_too_few() {
+        // Only a leader of 0.6.0 lets such a drain through without `force`.
+        if !force {
+            let message = format!("{} drained, but the other voters are no majority", node_list(&targets));
+            return Err(CommandError::local(message)
+                .hint("do not stop them; `meridian undrain` ends the drain")
+                .into());
+        }
         return output.show(&needed_for_majority(targets));
     }
     output.show(&progress(goal, targets, true))
@@ -92,10 +99,12 @@ struct Votes<'a> {
 impl<'a> Votes<'a> {
     fn without(targets: &[u64], nodes: &'a [admin::Node]) -> Self {
         let voters = || nodes.iter().filter(|node| node.role == "voter");
-        Self {
-            remaining: voters().filter(|node| !targets.contains(&node.id)).collect(),
-            all: voters().count(),
-        }
+        // A voter that is drained already may stop at any time.
+        let has_voter = voters().any(|node| targets.contains(&node.id));
+        let stops = |node: &admin::Node| {
+            targets.contains(&node.id) || (has_voter && node.service() == Service::Drained)
+        };
+        Self { remaining: voters().filter(|node| !stops(node)).collect(), all: voters().count() }
     }
 
     /// Whether they are no majority even if all of them are current, so that waiting cannot help.

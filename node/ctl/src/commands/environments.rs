@@ -1,5 +1,6 @@
 //! Reads and amends the pins and queues of environments, for the commands that show or change them.
 
+use std::cmp::Reverse;
 use std::io::{self, Write};
 use std::time::Duration;
 
@@ -46,7 +47,9 @@ pub(super) struct Environment {
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) queue: Vec<QueuedChange>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    pub(super) oldest_stops: Vec<Pin>,
+    pub(super) newest_stops: Vec<Pin>,
+    /// With those that `newest_stops` leaves out.
+    stop_count: usize,
 }
 
 impl From<admin_v2::Environment> for Environment {
@@ -60,7 +63,8 @@ impl From<admin_v2::Environment> for Environment {
             large_documents: environment.large_documents,
             kept_releases: (environment.kept_releases > 0).then_some(environment.kept_releases),
             pins: environment.pins.into_iter().map(Pin::from).collect(),
-            oldest_stops: environment.oldest_stops.into_iter().map(Pin::from).collect(),
+            stop_count: environment.newest_stops.len().max(environment.stop_count as usize),
+            newest_stops: environment.newest_stops.into_iter().map(Pin::from).collect(),
             queue: environment.queue.into_iter().map(QueuedChange::from).collect(),
         }
     }
@@ -89,8 +93,8 @@ impl Environment {
     }
 }
 
-/// A line for each of the first environments, with its counts. Stops get a line each, so that none is forgotten.
-pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+/// A line for each of the first environments, with its counts.
+pub(super) fn write_counts(environments: &[Environment], to: &mut dyn Write) -> io::Result<()> {
     let lines = environments.iter().filter_map(|environment| {
         // Without a source, edits are the ordinary way to work, and each has a pin.
         let pin_count = if environment.source.is_some() { environment.pin_count } else { 0 };
@@ -99,27 +103,49 @@ pub(super) fn write_counts(environments: &[Environment], now_ms: u64, to: &mut d
         let counts: Vec<_> = counts.map(|(count, noun)| counted(count, noun)).collect();
         (!counts.is_empty()).then(|| format!("{} has {}", environment.name(), counts.join(" and ")))
     });
-    write_first(lines.collect(), "pin list` and `meridian queue list", to)?;
-    let stops = environments.iter().flat_map(|environment| {
-        let line = |stop: &Pin| {
-            let end =
-                stop.ends_with.map(|version| format!("; it ends with the rollout of version {version}"));
-            let end = end.unwrap_or_default();
-            format!(
-                "note: {} has a stopped flag ({}): {}{end}",
-                environment.name(),
-                age(now_ms, stop.time_ms),
-                stop.text
-            )
-        };
-        environment.oldest_stops.iter().map(line).collect::<Vec<_>>()
-    });
-    write_first(stops.collect(), "pin list", to)
+    write_first(lines.collect(), "pin list` and `meridian queue list", to)
 }
 
-pub(super) fn write_first(mut lines: Vec<String>, command: &str, to: &mut dyn Write) -> io::Result<()> {
-    if let Some(more @ 1..) = lines.len().checked_sub(MAX_LINES) {
-        lines.truncate(MAX_LINES);
+/// The newest stops come first, because they belong to the current incident.
+pub(super) fn write_stops(
+    environments: Option<&[Environment]>,
+    now_ms: u64,
+    to: &mut dyn Write,
+) -> io::Result<()> {
+    let Some(environments) = environments else {
+        return writeln!(to, "STOPPED: unknown, because no node answered in time; see `meridian pin list`");
+    };
+    let mut stops: Vec<_> =
+        environments.iter().flat_map(|at| at.newest_stops.iter().map(move |stop| (at, stop))).collect();
+    stops.sort_by_key(|(_, stop)| Reverse(stop.time_ms));
+    let lines = stops.into_iter().map(|(at, stop)| {
+        let end = stop.ends_with.map(|version| format!("; it ends with the rollout of version {version}"));
+        format!(
+            "STOPPED: {} ({}): {}{}",
+            at.name(),
+            age(now_ms, stop.time_ms),
+            stop.text,
+            end.unwrap_or_default()
+        )
+    });
+    write_some(lines.collect(), environments.iter().map(|at| at.stop_count).sum(), "pin list", to)
+}
+
+/// Writes the first lines, and names the command that shows all.
+pub(super) fn write_first(lines: Vec<String>, command: &str, to: &mut dyn Write) -> io::Result<()> {
+    let count = lines.len();
+    write_some(lines, count, command, to)
+}
+
+/// Like [`write_first`], for a list that the node has already cut from `count` entries.
+pub(super) fn write_some(
+    mut lines: Vec<String>,
+    count: usize,
+    command: &str,
+    to: &mut dyn Write,
+) -> io::Result<()> {
+    lines.truncate(MAX_LINES);
+    if let more @ 1.. = count.saturating_sub(lines.len()) {
         lines.push(format!("and {more} more: see `meridian {command}`"));
     }
     lines.iter().try_for_each(|line| writeln!(to, "{}", clean(line)))
@@ -134,11 +160,11 @@ pub(super) async fn list(
     client.environments(request).await
 }
 
-/// The environments that have pins or queued changes. Empty if the node is slow or does not answer.
-pub(super) async fn glance(client: &Client, at: Option<&EnvironmentName>) -> Vec<Environment> {
-    let Ok(Ok(listed)) = timeout(glance_time(client), list(client, at)).await else { return Vec::new() };
+/// The environments that have pins or queued changes. `None` if the node is slow or does not answer.
+pub(super) async fn glance(client: &Client, at: Option<&EnvironmentName>) -> Option<Vec<Environment>> {
+    let listed = timeout(glance_time(client), list(client, at)).await.ok()?.ok()?;
     let environments = listed.environments.into_iter().map(Environment::from);
-    environments.filter(|environment| environment.pin_count + environment.queued_count > 0).collect()
+    Some(environments.filter(|environment| environment.pin_count + environment.queued_count > 0).collect())
 }
 
 /// The state version, if `upgrade finish` would raise it.

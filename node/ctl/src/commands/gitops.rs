@@ -84,7 +84,7 @@ pub struct Apply {
     /// with 13 if one of those is reverted, aborted or superseded
     #[arg(long)]
     pub wait: bool,
-    /// Wait at most this long in all, then exit with 11 [default: for each rollout, its bake times and 10 minutes]
+    /// Wait at most this long in all, then exit with 11 [default: as in `publish --wait`, for each rollout]
     #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
     pub wait_for: Option<Duration>,
 }
@@ -126,7 +126,7 @@ pub(crate) async fn apply(client: &Client, args: Apply, output: Output) -> Resul
     let is_saved = args.plan.is_some();
     let (token, plan, invalid) = match (args.plan, args.directory) {
         (Some(file), _) => {
-            let mut plan: Plan = input::plan(&file)?;
+            let mut plan = input::plan(&file, Plan::parse)?;
             let token = Token::of(client, Purpose::Apply).await?;
             plan.keep_projects_of(&token)?;
             plan.overrides.add(args.overrides.into());

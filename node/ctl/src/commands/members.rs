@@ -11,7 +11,7 @@ use meridian_client::proto::admin::{
 use meridian_client::{Client, with_details};
 use serde::Serialize;
 
-use super::status::MEMBER_COLUMNS;
+use super::status::{CHANGED_MEMBER_COLUMNS, MEMBER_COLUMNS};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::node_id;
@@ -201,7 +201,7 @@ impl View for ChangedMembers {
             writeln!(to, "warning: overridden by --force: {}", clean(rule))?;
         }
         self.warnings.iter().try_for_each(|warning| writeln!(to, "warning: {warning}"))?;
-        write_table(MEMBER_COLUMNS, &self.members, now_ms, to)
+        write_table(CHANGED_MEMBER_COLUMNS, &self.members, now_ms, to)
     }
 }
 
@@ -221,12 +221,12 @@ mod tests {
         };
         let json = |validate_only: bool| {
             format!(
-                r#"{{"validate_only":{validate_only},"overridden":["4 voters: an even number"],"members":[{{"id":4,"region":"a","zone":"","role":"voter","is_leader":false,"term":0,"applied_index":0,"lag":0,"fresh_as_of":0,"healthy":false,"pid":null,"problem":"","grpc_address":"","state_digest":"","state_index":0,"software_version":"","staleness_ms":null,"service":null,"streams":0,"peer_address":"","wants_vote":false,"answers":null,"drill":null,"vitals":null,"clock_ahead_ms":null}}]}}"#
+                r#"{{"validate_only":{validate_only},"overridden":["4 voters: an even number"],"members":[{{"id":4,"region":"a","zone":"","role":"voter","is_leader":false,"term":null,"applied_index":null,"lag":null,"fresh_as_of":null,"healthy":false,"pid":null,"problem":"","grpc_address":"","state_digest":"","state_index":null,"software_version":"","staleness_ms":null,"service":null,"streams":null,"peer_address":"","wants_vote":false,"answers":null,"drill":null,"vitals":null,"clock_ahead_ms":null}}]}}"#
             )
         };
         let rest = "warning: overridden by --force: 4 voters: an even number\n\
-                    ID  REGION  ZONE  ROLE   LAG  PEERS  CLIENTS\n\
-                    4   a             voter  0\n";
+                    ID  REGION  ZONE  ROLE   PEERS  CLIENTS\n\
+                    4   a             voter\n";
         check(
             &ChangedMembers::new("promoted node 4".into(), false, response()),
             &format!("promoted node 4\n{rest}"),

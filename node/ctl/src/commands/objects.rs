@@ -1,6 +1,5 @@
 //! `meridian object`, also called `meridian flag`.
 
-mod arrival;
 mod change;
 mod copy;
 mod create;
@@ -226,19 +225,20 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
         ids.iter().map(|id| ObjectChange { id: id.clone(), change: Some(change.clone()) }).collect();
     change::send(client, &environment, objects, 0, terms, output).await?;
     if let ([id], Change::Enabled(true), true) = (&ids[..], change, output.is_text())
-        && ramp::Flag::read_newest(client, &environment, id, ramp::Users::OfRule)
-            .await
-            .is_ok_and(|flag| flag.awaits_share())
+        && let Ok(flag) = ramp::Flag::read_newest(client, &environment, id, ramp::Users::OfRule).await
+        && flag.awaits_share()
     {
-        note_ramp(&environment, id, output);
+        note_ramp(&environment, id, flag.condition().as_deref(), output);
     }
     Ok(())
 }
 
-fn note_ramp(at: &EnvironmentName, id: &str, output: Output) {
+/// `condition` is that of the rule with the percentage.
+fn note_ramp(at: &EnvironmentName, id: &str, condition: Option<&str>, output: Output) {
     let id = shell_word(id);
+    let users = condition.map_or_else(String::new, |condition| format!(" of the users for whom {condition}"));
     output.note(&clean(&format!(
-        "hint: no user gets it yet; `meridian flag ramp {at} {id} 10` gives it to 10 %"
+        "hint: no user gets it yet; `meridian flag ramp {at} {id} 10` gives it to 10 %{users}"
     )));
 }
 

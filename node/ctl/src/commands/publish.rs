@@ -14,6 +14,7 @@ use tokio::time::timeout;
 
 use super::environments::glance_time;
 use super::queue;
+use super::rollout::take_back::TakeBack;
 use super::rollout::wait::WaitArgs;
 use super::write::{self, PinArgs};
 use crate::connection::Connection;
@@ -225,8 +226,11 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
     let request = write::request(&environment, What::Rollback(target), options, &retry);
     let response = write::send(client, request).await?;
     let kind = if dry_run { ChangeKind::RollbackDryRun } else { ChangeKind::Rollback };
-    let change = Change::written(kind, &environment, response);
+    let mut change = Change::written(kind, &environment, response);
     glance_at_queue(client, &environment, output).await;
+    if !dry_run && wait.requested().is_none() {
+        change.arrival = Some(TakeBack::of_version(client, &environment, change.version).await);
+    }
     change.show_and_wait(client, &environment, wait, output).await
 }
 
@@ -264,6 +268,8 @@ pub(crate) struct Change {
     schedule: Option<String>,
     #[serde(skip_serializing_if = "Option::is_none")]
     trace_id: Option<String>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arrival: Option<TakeBack>,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -308,6 +314,7 @@ impl Change {
             pins: pins.into_iter().map(MetPin::from).collect(),
             schedule,
             trace_id: None,
+            arrival: None,
         }
     }
 
@@ -326,12 +333,13 @@ impl Change {
 }
 
 impl View for Change {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         findings::write(self.warnings.iter().filter(|warning| findings::is_urgent(warning)), to)?;
         writeln!(to, "{} ({})", self.headline, super::history::summary(&self.release))?;
         self.descriptions.iter().try_for_each(|description| writeln!(to, "  {}", clean(description)))?;
         self.schedule.iter().try_for_each(|schedule| writeln!(to, "{}", clean(schedule)))?;
-        findings::write(self.warnings.iter().filter(|warning| !findings::is_urgent(warning)), to)
+        findings::write(self.warnings.iter().filter(|warning| !findings::is_urgent(warning)), to)?;
+        self.arrival.iter().try_for_each(|arrival| arrival.text(now_ms, to))
     }
 }
 

@@ -5,11 +5,12 @@ mod check;
 pub(crate) mod definition;
 pub(crate) mod goal;
 pub(crate) mod judgement;
-pub(crate) mod laggard;
+mod laggard;
 pub(crate) mod policy;
 pub(crate) mod results;
 pub(crate) mod settings;
 pub(crate) mod status;
+pub(crate) mod take_back;
 mod time_unit;
 pub(crate) mod wait;
 
@@ -50,7 +51,7 @@ pub enum RolloutCommand {
         /// What to wait for: stage, regions, clients:99% or done, as in `publish --wait`
         #[arg(long, value_name = "WHAT", default_value = "done")]
         until: goal::Goal,
-        /// Exit with 11 after this time [default: the sum of the bake times and 10 minutes]
+        /// Exit with 11 after this time [default: 10 minutes, plus up to twice the bake time of each stage]
         #[arg(long, alias = "timeout", value_name = "TIME", value_parser = flags::wait_time)]
         wait_for: Option<Duration>,
     },
@@ -73,7 +74,12 @@ pub enum RolloutCommand {
     Resume(StageStep),
     /// Restore the document from before the rollout, as a new version in all regions
     #[command(after_help = examples!("meridian rollout abort shop/live --reason INC-812"))]
-    Abort(Step),
+    Abort {
+        #[command(flatten)]
+        step: Step,
+        #[command(flatten)]
+        wait: wait::WaitArgs,
+    },
     /// Choose the policy of an environment
     #[command(after_help = examples!("meridian rollout use shop/staging quick", "meridian rollout use shop/drill now"))]
     Use {
@@ -129,7 +135,7 @@ pub(crate) async fn run(client: &Client, command: RolloutCommand, output: Output
         RolloutCommand::Advance(step) => (Action::Advance, step),
         RolloutCommand::Pause(step) => (Action::Pause, step),
         RolloutCommand::Resume(step) => (Action::Resume, step),
-        RolloutCommand::Abort(step) => return abort::run(client, step, output).await,
+        RolloutCommand::Abort { step, wait } => return abort::run(client, step, wait, output).await,
     };
     let (project, environment) = step.environment.parts();
     let request = ChangeRolloutRequest {

@@ -4,25 +4,26 @@
 
 pub(super) mod histories;
 pub(super) mod outlook;
+mod rollouts;
 
 use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::{Args, ValueEnum};
-use meridian_api::views::{Node, Status};
+use meridian_api::views::{Node, Rollout, Status};
 use meridian_client::{Client, Error};
 use serde::Serialize;
 use tokio::time::{Instant, sleep};
 
 use self::outlook::Outlook;
-use super::environments::{self, Environment, glance_time};
+use super::environments::{self, Environment, glance_time, write_first};
 use super::mirror;
 use crate::error::CommandError;
 use crate::exit;
 use crate::flags::up_to_an_hour;
 use crate::output::{Exit, Output};
 use crate::table::{Column, write_table};
-use crate::text::{clean, span};
+use crate::text::{clean, or_unknown, span};
 use crate::view::View;
 
 const STATUS_COLUMNS: &[Column<Node>] = &[
@@ -31,11 +32,11 @@ const STATUS_COLUMNS: &[Column<Node>] = &[
     ("ZONE", |node, _| node.zone.clone()),
     ("ROLE", |node, _| role_label(node)),
     ("HEALTH", |node, _| health(node).into()),
-    ("TERM", |node, _| node.term.to_string()),
-    ("APPLIED", |node, _| node.applied_index.to_string()),
-    ("LAG", |node, _| node.lag.to_string()),
-    ("STALENESS", |node, _| node.staleness_ms.map_or("unknown".into(), span)),
-    ("STREAMS", |node, _| node.streams.to_string()),
+    ("TERM", |node, _| or_unknown(node.term)),
+    ("APPLIED", |node, _| or_unknown(node.applied_index)),
+    ("LAG", |node, _| or_unknown(node.lag)),
+    ("STALENESS", |node, _| or_unknown(node.staleness_ms.map(span))),
+    ("STREAMS", |node, _| or_unknown(node.streams)),
     ("ADDRESS", |node, _| node.grpc_address.clone()),
 ];
 
@@ -44,7 +45,18 @@ pub(super) const MEMBER_COLUMNS: &[Column<Node>] = &[
     ("REGION", |node, _| node.region.clone()),
     ("ZONE", |node, _| node.zone.clone()),
     ("ROLE", |node, _| role_label(node)),
-    ("LAG", |node, _| node.lag.to_string()),
+    ("HEALTH", |node, _| health(node).into()),
+    ("LAG", |node, _| or_unknown(node.lag)),
+    ("PEERS", |node, _| node.peer_address.clone()),
+    ("CLIENTS", |node, _| node.grpc_address.clone()),
+];
+
+/// The answer to a change of members has nothing that the nodes report.
+pub(super) const CHANGED_MEMBER_COLUMNS: &[Column<Node>] = &[
+    ("ID", |node, _| node.id.to_string()),
+    ("REGION", |node, _| node.region.clone()),
+    ("ZONE", |node, _| node.zone.clone()),
+    ("ROLE", |node, _| role_label(node)),
     ("PEERS", |node, _| node.peer_address.clone()),
     ("CLIENTS", |node, _| node.grpc_address.clone()),
 ];
@@ -99,11 +111,8 @@ pub(crate) async fn run(client: &Client, args: StatusArgs, output: Output) -> Re
         _ => None,
     };
     // A node that knows no members has nothing to add.
-    let overview = if status.nodes.is_empty() {
-        Overview { status, ..Overview::default() }
-    } else {
-        overview(client, status).await
-    };
+    let overview =
+        if status.nodes.is_empty() { Overview::of(status) } else { overview(client, status).await };
     output.show(&overview)?;
     code.map_or(Ok(()), |code| Err(Exit::Code(code)))
 }
@@ -133,10 +142,10 @@ async fn overview(client: &Client, status: Status) -> Overview {
     let described = tokio::time::timeout(glance_time(client), client.describe_cluster());
     let is_led = status.nodes.iter().any(|node| node.is_leader);
     let mirrors = async { if is_led { mirror::status::glance(client).await } else { Vec::new() } };
-    let (environments, mirrors, described) =
-        tokio::join!(environments::glance(client, None), mirrors, described);
+    let (environments, rollouts, mirrors, described) =
+        tokio::join!(environments::glance(client, None), rollouts::running(client), mirrors, described);
     let outlook = described.ok().and_then(Result::ok).map(Outlook::from);
-    Overview { status, environments, mirrors, outlook }
+    Overview { status, rollouts, environments, mirrors, outlook }
 }
 
 pub(super) fn status_error(error: Error) -> CommandError {
@@ -150,19 +159,38 @@ pub(super) fn status_error(error: Error) -> CommandError {
 }
 
 /// The status, and what further calls have added.
-#[derive(Default, Serialize)]
+#[derive(Serialize)]
 struct Overview {
     #[serde(flatten)]
     status: Status,
-    /// Those with pins or queued changes. They do not make the cluster unhealthy.
-    #[serde(skip_serializing_if = "Vec::is_empty")]
-    environments: Vec<Environment>,
+    /// The running ones. `None` if no node has answered in time.
+    rollouts: Option<Vec<Rollout>>,
+    /// Those with pins or queued changes, which do not make the cluster unhealthy. `None` if no node has answered in time.
+    #[serde(skip_serializing_if = "is_known_to_be_empty")]
+    environments: Option<Vec<Environment>>,
     /// Those that need an operator. The cluster is healthy without them.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     mirrors: Vec<mirror::status::Mirror>,
     /// `None` if the node is slow or does not answer.
     #[serde(flatten)]
     outlook: Option<Outlook>,
+}
+
+impl Overview {
+    fn of(status: Status) -> Self {
+        Self {
+            status,
+            rollouts: Some(Vec::new()),
+            environments: Some(Vec::new()),
+            mirrors: Vec::new(),
+            outlook: None,
+        }
+    }
+}
+
+#[expect(clippy::ref_option, reason = "serde passes a reference to the field")]
+fn is_known_to_be_empty(environments: &Option<Vec<Environment>>) -> bool {
+    environments.as_ref().is_some_and(Vec::is_empty)
 }
 
 fn role_label(node: &Node) -> String {
@@ -190,18 +218,17 @@ impl View for Overview {
         for risk in &status.risks {
             writeln!(to, "RISK: {}; `meridian doctor` names the remedy", clean(risk))?;
         }
-        for hold in &status.held_rollouts {
-            writeln!(to, "HELD: {}", clean(hold))?;
-        }
-        for pause in &status.paused_rollouts {
-            writeln!(to, "PAUSED: {}; `meridian doctor` names the remedy", clean(pause))?;
-        }
-        for restored in &status.restore_notes {
-            writeln!(to, "RESTORED: {}; `meridian doctor` names the remedy", clean(restored))?;
-        }
-        for mirror in &self.mirrors {
-            writeln!(to, "MIRROR: {}", clean(&mirror.problem_line()))?;
-        }
+        rollouts::write(self.rollouts.as_deref(), to)?;
+        environments::write_stops(self.environments.as_deref(), now_ms, to)?;
+        let rejections = status.rejection_notes.iter().map(|note| format!("REJECTED: {note}"));
+        write_first(rejections.collect(), "doctor", to)?;
+        let restored = status
+            .restore_notes
+            .iter()
+            .map(|it| format!("RESTORED: {it}; `meridian doctor` names the remedy"));
+        write_first(restored.collect(), "doctor", to)?;
+        let mirrors = self.mirrors.iter().map(|mirror| format!("MIRROR: {}", mirror.problem_line()));
+        write_first(mirrors.collect(), "mirror status", to)?;
         if !status.nodes.is_empty() {
             write_table(STATUS_COLUMNS, &status.nodes, now_ms, to)?;
         }
@@ -209,16 +236,16 @@ impl View for Overview {
             writeln!(to, "node {}: {}", node.id, clean(&node.problem))?;
         }
         self.outlook.iter().try_for_each(|outlook| outlook.write(now_ms, to))?;
-        for note in status.rejection_notes.iter().chain(&status.denial_notes).chain(&status.policy_notes) {
-            writeln!(to, "NOTE: {}", clean(note))?;
-        }
+        let notes =
+            status.denial_notes.iter().chain(&status.policy_notes).map(|note| format!("NOTE: {note}"));
+        write_first(notes.collect(), "doctor", to)?;
         if let Some(first) = status.certificate_notes.first() {
             writeln!(to, "NOTE: {}; `meridian doctor` lists all that end soon", clean(first))?;
         }
         if status.placement.version > 0 {
             status.placement.text(now_ms, to)?;
         }
-        environments::write_counts(&self.environments, now_ms, to)?;
+        environments::write_counts(self.environments.as_deref().unwrap_or_default(), to)?;
         writeln!(to, "cluster {}, answered by node {}", clean(&status.cluster_id), status.answered_by)
     }
 }
@@ -285,7 +312,7 @@ mod tests {
         let diagnoses = Vec::new();
         let response =
             ClusterStatusResponse { cluster_id, answered_by: 1, nodes, problems, placement, diagnoses };
-        Overview { status: response.into(), ..Overview::default() }
+        Overview::of(response.into())
     }
 
     #[test]
@@ -295,13 +322,13 @@ mod tests {
         check(
             &status(vec![leader(), dead()], &["1 of 2 voters answers"], Some(placement)),
             "PROBLEM: 1 of 2 voters answers\n\
-             ID  REGION   ZONE  ROLE    HEALTH     TERM  APPLIED  LAG  STALENESS  STREAMS  ADDRESS\n\
-             1   us-east  a     leader  ok         3     1200     0    0.0s       12       127.0.0.1:7400\n\
-             2   eu-west        voter   unhealthy  0     0        20   unknown    0        127.0.0.1:7410\n\
+             ID  REGION   ZONE  ROLE    HEALTH     TERM     APPLIED  LAG      STALENESS  STREAMS  ADDRESS\n\
+             1   us-east  a     leader  ok         3        1200     0        0.0s       12       127.0.0.1:7400\n\
+             2   eu-west        voter   unhealthy  unknown  unknown  unknown  unknown    unknown  127.0.0.1:7410\n\
              node 2: does not answer\n\
              placement 3: the leader belongs in us-east; lost voters are not replaced\n\
              cluster c-1, answered by node 1\n",
-            r#"{"cluster_id":"c-1","answered_by":1,"nodes":[{"id":1,"region":"us-east","zone":"a","role":"voter","is_leader":true,"term":3,"applied_index":1200,"lag":0,"fresh_as_of":1727999999600,"healthy":true,"pid":4711,"problem":"","grpc_address":"127.0.0.1:7400","state_digest":"ab","state_index":1200,"software_version":"0.1.0","staleness_ms":0,"service":"serving","streams":12,"peer_address":"127.0.0.1:7401","wants_vote":false,"answers":null,"drill":null,"vitals":{"disk_free_bytes":20000,"disk_total_bytes":30000,"data_bytes":400,"open_descriptors":0,"descriptors_max":1024,"connections":0,"connections_max":0,"connections_configured":0,"heartbeat_interval_ms":0,"election_timeout_max_ms":0,"certificates":[],"round_trips":[{"node":2,"micros":80123}],"configuration_warnings":[]},"clock_ahead_ms":-3},{"id":2,"region":"eu-west","zone":"","role":"voter","is_leader":false,"term":0,"applied_index":0,"lag":20,"fresh_as_of":1727999939000,"healthy":false,"pid":null,"problem":"does not answer","grpc_address":"127.0.0.1:7410","state_digest":"","state_index":0,"software_version":"","staleness_ms":null,"service":null,"streams":0,"peer_address":"","wants_vote":false,"answers":null,"drill":null,"vitals":null,"clock_ahead_ms":null}],"problems":["1 of 2 voters answers"],"placement":{"version":3,"regions":["us-east"],"repair_after_ms":null}}"#,
+            r#"{"cluster_id":"c-1","answered_by":1,"nodes":[{"id":1,"region":"us-east","zone":"a","role":"voter","is_leader":true,"term":3,"applied_index":1200,"lag":0,"fresh_as_of":1727999999600,"healthy":true,"pid":4711,"problem":"","grpc_address":"127.0.0.1:7400","state_digest":"ab","state_index":1200,"software_version":"0.1.0","staleness_ms":0,"service":"serving","streams":12,"peer_address":"127.0.0.1:7401","wants_vote":false,"answers":null,"drill":null,"vitals":{"disk_free_bytes":20000,"disk_total_bytes":30000,"data_bytes":400,"open_descriptors":0,"descriptors_max":1024,"connections":0,"connections_max":0,"connections_configured":0,"heartbeat_interval_ms":0,"election_timeout_max_ms":0,"certificates":[],"round_trips":[{"node":2,"micros":80123}],"configuration_warnings":[]},"clock_ahead_ms":-3},{"id":2,"region":"eu-west","zone":"","role":"voter","is_leader":false,"term":null,"applied_index":null,"lag":null,"fresh_as_of":null,"healthy":false,"pid":null,"problem":"does not answer","grpc_address":"127.0.0.1:7410","state_digest":"","state_index":null,"software_version":"","staleness_ms":null,"service":null,"streams":null,"peer_address":"","wants_vote":false,"answers":null,"drill":null,"vitals":null,"clock_ahead_ms":null}],"problems":["1 of 2 voters answers"],"placement":{"version":3,"regions":["us-east"],"repair_after_ms":null},"rollouts":[]}"#,
         );
     }
 
@@ -359,7 +386,8 @@ mod tests {
             zone: "b".into(),
             role: "learner".into(),
             wants_vote: true,
-            lag: 7,
+            lag: 179_911_788_651_808,
+            service: Service::Serving.into(),
             peer_address: "10.0.0.6:7401".into(),
             grpc_address: "10.0.0.6:7400".into(),
             ..Message::default()
@@ -369,9 +397,9 @@ mod tests {
                 &list("members", vec![leader().into(), learner.into()], MEMBER_COLUMNS),
                 OutputFormat::Text
             ),
-            "ID  REGION   ZONE  ROLE                   LAG  PEERS           CLIENTS\n\
-             1   us-east  a     leader                 0    127.0.0.1:7401  127.0.0.1:7400\n\
-             6   eu-west  b     learner, wants a vote  7    10.0.0.6:7401   10.0.0.6:7400\n"
+            "ID  REGION   ZONE  ROLE                   HEALTH     LAG      PEERS           CLIENTS\n\
+             1   us-east  a     leader                 ok         0        127.0.0.1:7401  127.0.0.1:7400\n\
+             6   eu-west  b     learner, wants a vote  unhealthy  unknown  10.0.0.6:7401   10.0.0.6:7400\n"
         );
     }
 }

@@ -5,6 +5,7 @@ use meridian_client::Client;
 use meridian_client::proto::formats::{PINS_STATE_VERSION, STATE, STOPS_STATE_VERSION};
 use serde::Serialize;
 
+use crate::error::CommandError;
 use crate::exit::examples;
 use crate::output::{Exit, Output};
 use crate::view::line;
@@ -14,7 +15,8 @@ pub enum UpgradeCommand {
     /// Raise the cluster's state version, which enables the features of the new release. Older releases cannot run the
     /// cluster afterwards
     ///
-    /// Run it when all nodes and edges are upgraded. It needs an admin, and is safe to repeat.
+    /// Run it when all nodes and edges are upgraded. It needs an admin, and is safe to repeat. It fails unless the
+    /// cluster then has the newest state version.
     #[command(after_help = examples!("meridian upgrade finish"))]
     Finish,
 }
@@ -47,21 +49,26 @@ pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output
              `meridian flag stop ENV FLAG --now --reason TEXT` makes one stay",
         );
     }
-    // Only a warning, because scripts rely on the exit code, and `max_state_version` may be intended.
-    if !finished.finished {
-        output.note(&format!(
-            "warning: the upgrade is not finished, because the leader allows only state version {}, and this release has \
-             {STATE}: upgrade all nodes, remove any `max_state_version`, and repeat `meridian upgrade finish`",
-            finished.state_version
-        ));
-    }
-    output.show(&line(finished, |&Finished { state_version_before: before, state_version: now, .. }, _| {
-        let pins =
-            if now >= PINS_STATE_VERSION { "on" } else { "off, because of the leader's max_state_version" };
-        if before == now {
-            format!("unchanged: the cluster is at state version {now}; pins are {pins}")
-        } else {
-            format!("raised the state version from {before} to {now}; pins are {pins}")
-        }
-    }))
+    let error = CommandError::local(format!(
+        "the upgrade is not finished, because the leader allows only state version {}, and this release has {STATE}",
+        finished.state_version
+    ))
+    .hint("upgrade all nodes, remove any `max_state_version`, and repeat `meridian upgrade finish`");
+    let failure = (!finished.finished).then(|| output.error(&error));
+    let shown = output.show(&line(
+        finished,
+        |&Finished { state_version_before: before, state_version: now, .. }, _| {
+            let pins = if now >= PINS_STATE_VERSION {
+                "on"
+            } else {
+                "off, because of the leader's max_state_version"
+            };
+            if before == now {
+                format!("unchanged: the cluster is at state version {now}; pins are {pins}")
+            } else {
+                format!("raised the state version from {before} to {now}; pins are {pins}")
+            }
+        },
+    ));
+    failure.map_or(shown, |code| Err(Exit::Code(code)))
 }

@@ -125,6 +125,7 @@ impl TrackedAgent {
             if let Some(mut mirrored) = mirrored {
                 mirrored.update(local, head, delivery);
                 mirrored.tracked.is_ended_by_node = local.is_cut;
+                mirrored.tracked.deadline = local.has_reached_deadline.then_some(0);
                 mirrored.tracked.ended_ms_ago = ago(local.ended_ms);
             }
         }

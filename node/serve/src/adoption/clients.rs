@@ -17,6 +17,7 @@ use parking_lot::{Mutex, RwLock};
 use tokio::time::Instant;
 
 use super::client_id::ClientId;
+use super::deadlines::full_life_ms;
 use super::denied::Denied;
 use super::history::WINDOW_MS;
 use super::ledger::Ledger;
@@ -28,12 +29,9 @@ use super::{local, progress};
 use crate::millis;
 
 mod denials;
-mod renewals;
 mod restart;
 mod tracked;
 
-use renewals::Renewals;
-pub(crate) use renewals::{Renewer, renewal_margin};
 pub use tracked::TrackedStream;
 
 /// Keys that share a slot with a refused one only take a lock in vain.
@@ -77,7 +75,6 @@ pub struct Clients {
     /// Until when a key of this slot has refused or denied clients, or 0. The requests of other keys take no lock.
     refused_until: Box<[AtomicU64; REFUSAL_SLOTS]>,
     denied: RwLock<Denied>,
-    renewals: Renewals,
     /// Set on an agent: the newest ended streams of which its upstream has not heard.
     ended: OnceLock<Mutex<VecDeque<LocalStream>>>,
     ignores_upstream: AtomicBool,
@@ -189,7 +186,6 @@ impl Clients {
             forgotten_until,
             refused_until,
             denied: RwLock::default(),
-            renewals: Renewals::default(),
             ended,
             ignores_upstream: AtomicBool::new(false),
             is_handed_over: AtomicBool::new(false),
@@ -238,7 +234,7 @@ impl Clients {
         origin: Origin,
         counted: Counted<'_>,
         address: Option<IpAddr>,
-        ClientId { id, promises_reports, is_reconnect, is_cross_region, age_ms, .. }: ClientId,
+        ClientId { id, promises_reports, is_reconnect, is_cross_region, timeout, age_ms, .. }: ClientId,
     ) -> TrackedStream {
         let key = self.key(counted);
         key.reporters.fetch_add(u32::from(id != 0), Relaxed);
@@ -261,6 +257,7 @@ impl Clients {
             place,
             is_ended_by_node: false,
             is_lost: false,
+            deadline: timeout.map(|timeout| record.began.saturating_add(full_life_ms(timeout))),
             ended_ms_ago: 0,
         }
     }
@@ -534,7 +531,9 @@ impl Clients {
                 counts.interrupted = u32::MAX;
             }
             let before = counts.baseline.as_ref().map_or(0, |baseline| baseline.before);
-            let has_clients = [before, counts.present, counts.awaited, counts.short] != [0; 4];
+            let has_clients =
+                [before, counts.present, counts.settled, counts.reconnecting, counts.awaited, counts.short]
+                    != [0; 6];
             if has_clients || counts.is_crowded || counts.has_single_fetches || !counts.rejected_by.is_empty()
             {
                 analysis.keys.push(counts);

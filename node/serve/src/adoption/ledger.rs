@@ -10,6 +10,7 @@ use meridian_model::Version;
 use meridian_proto::relay::{Baseline, KeyCounts, TrialQuestion};
 use parking_lot::Mutex;
 
+use super::deadlines::DeadlineEnds;
 use super::history::{History, ShortLives, WINDOW_MS};
 use super::poller::{Poll, Poller, Polling};
 use super::record::{AgentRecord, ClientRecord, Delivery, Exposure, Origin, Reporting, SUDDEN_MS, Stream};
@@ -76,6 +77,9 @@ struct RolloutCounts {
     failed: u32,
     short: ShortLives,
     restarts: ShortLives,
+    deadline_ends: DeadlineEnds,
+    /// As the leader has last asked for it.
+    proof_ms: u64,
 }
 
 struct Control {
@@ -109,12 +113,14 @@ impl Ledger {
         id != 0 && self.streams.range((id, serial + 1)..=(id, u64::MAX)).next().is_some()
     }
 
-    /// A stream that the node has cut is neither a failure nor a short life.
+    /// A stream that the node has cut, or that has reached its deadline, is neither a failure nor a short life.
     pub(super) fn close(&mut self, place: StreamId, stream: Stream, ending: Ending, now: u64) {
         self.streams.remove(&place);
         // An agent keeps the registry of its own streams.
         if let Origin::Direct { .. } = stream.origin {
-            let has = if stream.reporting == Reporting::Always { stream.has() } else { 0 };
+            // Any other version may have been lost with the connection.
+            let is_known = stream.reporting == Reporting::Always || ending == Ending::Deadline;
+            let has = if is_known { stream.has() } else { 0 };
             self.registry.closed(place.1, Ended { has, ..Ended::new(stream.visit(), now, ending) }, now);
         }
         let is_cut = ending == Ending::SentAway;
@@ -124,17 +130,15 @@ impl Ledger {
         }
         let mut record = stream.record;
         record.exposure.iter_mut().for_each(|exposure| exposure.was_there &= !stream.rejects_old_too);
+        if ending == Ending::Deadline && !has_hung && stream.rejected.is_none() {
+            return self.end_at_deadline(&record, now);
+        }
         self.end(&record, End { heard: now, noticed: now, is_cut, has_hung });
         if (has_hung || stream.rejected.is_some()) && !is_cut && self.stream_of(place.0).is_none() {
             if self.departed.len() == MAX_DEPARTED {
                 self.departed.pop_front();
             }
-            self.departed.push_back(Departed {
-                at: now,
-                id: place.0,
-                stream,
-                has_left: ending == Ending::Left,
-            });
+            self.departed.push_back(Departed { at: now, id: place.0, stream, has_left: !ending.is_loss() });
         }
     }
 
@@ -245,6 +249,16 @@ impl Ledger {
         }
     }
 
+    /// The process lives on, so the history gets no end that would excuse later losses.
+    fn end_at_deadline(&mut self, record: &ClientRecord, now: u64) {
+        let Some(exposure) = self.current_exposure(record) else { return };
+        let analysis = self.begin_analysis(exposure.rollout, None, now);
+        if exposure.was_there {
+            analysis.ended_ages_s.push((age_ms(record, exposure) / 1_000) as u16);
+        }
+        analysis.deadline_ends.add(now, !exposure.was_there || now >= exposure.at + analysis.proof_ms);
+    }
+
     fn end(&mut self, record: &ClientRecord, end: End) {
         let is_short = !end.is_cut && !record.is_reconnect && end.heard < record.began + WINDOW_MS;
         if let Some(exposure) = self.current_exposure(record) {
@@ -284,6 +298,8 @@ impl Ledger {
                 failed: 0,
                 short: ShortLives::default(),
                 restarts: ShortLives::default(),
+                deadline_ends: DeadlineEnds::default(),
+                proof_ms: WINDOW_MS,
             })
         })
     }
@@ -312,6 +328,7 @@ impl Ledger {
     pub(super) fn count_exposed(&mut self, version: Version, asked: &TrialQuestion, now: u64) -> KeyCounts {
         let first_seen = self.since;
         let analysis = self.begin_analysis(asked.rollout, None, now);
+        analysis.proof_ms = asked.proof_ms;
         let watched = first_seen..analysis.since;
         // A later reconnect has another cause, such as the age of a stream.
         let has_come_back = |record: &ClientRecord, exposure: Exposure| {
@@ -329,6 +346,9 @@ impl Ledger {
         analysis.ended_ages_s.iter().for_each(|age_s| was_there(u64::from(*age_s) * 1_000));
         let mut counts = KeyCounts {
             is_exposed: true,
+            settled: analysis.deadline_ends.survivors(asked.proof_ms, now),
+            reconnecting: analysis.deadline_ends.reconnecting(now),
+            has_deadlines: !analysis.deadline_ends.is_empty(),
             short: analysis.short.recent(now),
             rounds: analysis.short.rounds(now),
             restarts: if is_restarting { analysis.restarts.recent(now) } else { 0 },

@@ -9,7 +9,7 @@ use prost::Message as _;
 
 use super::ledger::{Departed, Ledger};
 use super::poller::Polling;
-use super::record::{IGNORES_SERVED, Origin, Standing, Stream, UNKNOWN_VERSION};
+use super::record::{IGNORES_SERVED, Origin, Reporting, Standing, Stream, UNKNOWN_VERSION};
 use super::registry::{REFUSED_MS, Refusal, SinceRefusal, Visit};
 
 /// The laggards that a node names for one version.
@@ -21,7 +21,7 @@ const FIELD_BYTES: usize = 2;
 /// Adds the clients of one key to a node's answer. It lists them only if that has a registry.
 pub(super) fn add_key(sum: &mut VersionUptake, ledger: &Ledger, key: u64, version: Version, now: u64) {
     let listed = KeyRoster { key, ..KeyRoster::default() };
-    let reports = KeyReports { key, ..KeyReports::default() };
+    let reports = KeyReports { key, unanswered: Some(0), ..KeyReports::default() };
     let mut count = Count { sum, listed, reports, ledger, version, now };
     // A client that has left counts only against a rollout, so that no wait ends before the guards have judged.
     for Departed { stream, has_left, .. } in &ledger.departed {
@@ -88,7 +88,10 @@ impl Count<'_> {
             has: stream.has_read(),
             ..LaggingClient::default()
         });
-        self.add_awaited(lags && is_open && stream.rejected.is_none() && obstacle.is_none());
+        let is_undecided = lags && is_open && stream.rejected.is_none();
+        self.add_awaited(is_undecided && obstacle.is_none());
+        *self.reports.unanswered.get_or_insert(0) +=
+            u32::from(is_undecided && stream.reporting != Reporting::Never);
         let is_arrival = is_open && matches!(stream.origin, Origin::Direct { .. }) && visit.is_recent(now);
         if is_arrival || lags && visit.name != 0 {
             self.list(Sighting { lags, ..visit.sighting(now) });

@@ -12,6 +12,7 @@ use meridian_model::Version;
 use meridian_proto::relay::absence::Cause;
 use meridian_proto::relay::{Absence, KeyRoster, Sighting};
 
+use super::deadlines::RECONNECT_MS;
 use super::history::WINDOW_MS;
 
 /// A lost stream or agent is missing for this long. It outlasts the pauses of SDKs, and the default time of a wait.
@@ -59,6 +60,8 @@ pub(super) enum Ending {
     Left = 2,
     /// It was a poller of an earlier run, or of an edge that has stopped. It ends when its next poll is overdue.
     Polled = 3,
+    /// The client has closed it at its own deadline, and is about to open another.
+    Deadline = 4,
 }
 
 /// Who has opened a stream, and when.
@@ -234,13 +237,15 @@ impl ClientRegistry {
             let Ended { visit, at, ahead_ms, ending, has, agent_streams } = *ended;
             let now = now + ahead_ms;
             // A lost stream without a name may itself have been the return of a client.
-            if visit.is_recent(now) && (ending == Ending::Left || visit.name == 0) {
+            if visit.is_recent(now) && (matches!(ending, Ending::Left | Ending::Deadline) || visit.name == 0)
+            {
                 to.sightings.push(visit.sighting(now));
             }
             let ended_ago_ms = now.saturating_sub(at);
             let lost = |cause| Absence { ended_ago_ms, agent_streams, ..visit.absence(cause, has, now) };
             to.absences.push(match ending {
-                Ending::Left => continue,
+                Ending::Deadline if ended_ago_ms < RECONNECT_MS => lost(Cause::Reconnecting),
+                Ending::Left | Ending::Deadline => continue,
                 Ending::SentAway => lost(Cause::SentAway),
                 Ending::Silent => lost(Cause::Silent),
                 Ending::Polled if now < at => visit.absence(Cause::PollDue, has, now),
@@ -265,6 +270,7 @@ impl Ended {
         let now = now + self.ahead_ms;
         match self.ending {
             Ending::Left => self.visit.is_recent(now),
+            Ending::Deadline => self.visit.is_recent(now) || now < self.at + RECONNECT_MS,
             Ending::Silent | Ending::SentAway => now < self.at + KEPT_MS,
             Ending::Polled => now < self.at.max(self.visit.began + WINDOW_MS),
         }

@@ -38,6 +38,7 @@ impl Missing {
             | Cause::Refused
             | Cause::Denied
             | Cause::PollDue
+            | Cause::Reconnecting
             | Cause::Unspecified => self.absence.agent_streams.unwrap_or(0).max(1),
         }
     }

@@ -21,7 +21,7 @@ use meridian_replication::reads::catalog::Subscription;
 use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::admission::BytePermit;
-use crate::adoption::{ClientId, Renewer, TrackedStream, renewal_margin};
+use crate::adoption::{ClientId, TrackedStream};
 use crate::listener;
 use crate::reads::access::{Access, AccessError, Reader};
 use crate::reads::consistency::{Consistency, Stamp};
@@ -141,21 +141,12 @@ pub(crate) struct Watch<F> {
     at_least_version: Version,
     open: StreamPermit,
     /// `None` for a long poll, and for a reader that does not count.
-    /// It is shared only around the client's deadline, when the client's next stream may continue it.
-    tracked: Option<Arc<TrackedStream>>,
-    /// Set if the client has a deadline, until `tracked` is offered to its next stream.
-    renewal: Option<Box<Renewal>>,
-}
-
-struct Renewal {
-    renewer: Renewer,
-    offer_at: Instant,
-    deadline: Instant,
+    tracked: Option<TrackedStream>,
 }
 
 impl<F> Drop for Watch<F> {
     fn drop(&mut self) {
-        if let Some(tracked) = self.tracked.as_mut().and_then(Arc::get_mut) {
+        if let Some(tracked) = &mut self.tracked {
             tracked.is_lost = listener::is_lost();
         }
     }
@@ -172,7 +163,6 @@ enum Event {
     Changed(Option<Cause>),
     Heartbeat,
     StalenessCheck,
-    Renewal,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -227,7 +217,6 @@ impl<F: Feed> Watch<F> {
             at_least_version: consistency.at_least_version,
             open,
             tracked: None,
-            renewal: None,
         }
     }
 
@@ -236,25 +225,9 @@ impl<F: Feed> Watch<F> {
         let view = self.access.replica.catalog().view();
         let (reader, clients) = (&self.reader, &self.access.adoption.clients);
         let Some(key) = reader.counted(&view.directory) else { return self };
-        let address = from.map(|from| from.ip());
-        self.renewal = address.zip(client.timeout).map(|(address, timeout)| {
-            let deadline = Instant::now() + timeout;
-            let renewer = Renewer { key: key.id, address, client_id: client.id };
-            Box::new(Renewal { renewer, offer_at: deadline - renewal_margin(timeout), deadline })
-        });
-        let continued = self.renewal.as_ref().and_then(|renewal| clients.renew(renewal.renewer));
-        self.tracked = continued.or_else(|| {
-            let client = ClientId { is_cross_region: reader.home.is_some(), ..client };
-            Some(Arc::new(clients.open(key, address, client)))
-        });
+        let client = ClientId { is_cross_region: reader.home.is_some(), ..client };
+        self.tracked = Some(clients.open(key, from.map(|from| from.ip()), client));
         self
-    }
-
-    fn offer_renewal(&mut self) {
-        if let (Some(renewal), Some(tracked)) = (self.renewal.take(), &self.tracked) {
-            let time_left = renewal.deadline.saturating_duration_since(Instant::now());
-            self.access.adoption.clients.offer_renewal(renewal.renewer, tracked.clone(), time_left);
-        }
     }
 
     /// Waits for the next message. A stream ends only with an error.
@@ -264,7 +237,7 @@ impl<F: Feed> Watch<F> {
         let sent = self.newest().await;
         self.last_sent = Instant::now();
         if sent.is_err()
-            && let Some(tracked) = self.tracked.as_mut().and_then(Arc::get_mut)
+            && let Some(tracked) = &mut self.tracked
         {
             tracked.is_ended_by_node = true;
         }
@@ -307,7 +280,6 @@ impl<F: Feed> Watch<F> {
                     None => self.last_sent = Instant::now(),
                 },
                 Event::StalenessCheck => self.check_staleness().await?,
-                Event::Renewal => self.offer_renewal(),
             }
         }
     }
@@ -390,7 +362,6 @@ impl<F: Feed> Watch<F> {
                 // Skips the heartbeat, because a document is about to follow.
                 Event::Heartbeat => self.last_sent = Instant::now(),
                 Event::StalenessCheck => self.check_staleness().await?,
-                Event::Renewal => self.offer_renewal(),
             }
         }
     }
@@ -422,8 +393,7 @@ impl<F: Feed> Watch<F> {
             .map(|heartbeat_interval| (self.last_sent + heartbeat_interval, Some(Event::Heartbeat)));
         let staleness =
             self.staleness.as_ref().map(|staleness| (staleness.until, Some(Event::StalenessCheck)));
-        let renewal = self.renewal.as_ref().map(|renewal| (renewal.offer_at, Some(Event::Renewal)));
-        let all = [heartbeat_interval, staleness, renewal].into_iter().flatten();
+        let all = [heartbeat_interval, staleness].into_iter().flatten();
         all.fold((self.expires_at, None), |first, one| if one.0 < first.0 { one } else { first })
     }
 

@@ -25,7 +25,7 @@ fn backup_of_each_release_restores_whole() {
         bench
             .cluster
             .meridian(&["status", "--check"])
-            .says(&["PAUSED: restore paused the rollout of shop/live"]);
+            .says(&["PAUSED: shop/live version", "paused by restore"]);
         let doctor = bench.cluster.meridian(&["doctor"]).stdout;
         assert!(doctor.contains("`meridian rollout resume shop/live --reason TEXT`"), "{doctor}");
         // The version of the waiver must not displace the oldest one of a short history.

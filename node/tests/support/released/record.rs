@@ -26,6 +26,7 @@ const RECORDS: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/tests/released");
 const PASSING: &[&str] = &[
     "age_ms",
     "client_count",
+    "clients",
     "common",
     "degraded",
     "fresh_as_of",
@@ -34,11 +35,14 @@ const PASSING: &[&str] = &[
     "last_use_complete",
     "last_used_at_ms",
     "may_be_stale",
+    "oldest_stops",
     "other_regions",
     "result",
     "revision",
+    "serves",
     "staleness_ms",
     "traffic",
+    "updated_clients",
 ];
 
 /// Fields of a mirror that describe its last look, which only the leader's memory has.

@@ -6,9 +6,9 @@ use std::time::Duration;
 use meridian_api::released_texts::stage_verdict;
 use meridian_model::rollout::{Rollout, Rollouts};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Name, Version};
-use meridian_proto::admin::rollout::{Stage, State};
-use meridian_proto::admin::{EnvironmentRollout, ListRolloutsRequest, ListRolloutsResponse, RolloutProgress};
+use meridian_model::{EnvironmentRef, Name};
+use meridian_proto::admin::rollout::Stage;
+use meridian_proto::admin::{EnvironmentRollout, ListRolloutsRequest, ListRolloutsResponse};
 use meridian_proto::admin_v2::{DescribeRolloutsRequest, DescribeRolloutsResponse};
 use meridian_serve::grpc::lookup;
 use tonic::Status;
@@ -17,6 +17,7 @@ use super::policy::{self, policy_users};
 use super::wire;
 use crate::admin::caller::Caller;
 use crate::rollout::Survey;
+use crate::rollout::arrival::{Goal, own_rollout, successor};
 use crate::status;
 
 /// Several round trips to a far leader. With the survey it stays below the timeout of a client's attempt.
@@ -26,18 +27,20 @@ pub(in crate::admin) async fn describe_rollouts(
     caller: &Caller,
     request: DescribeRolloutsRequest,
 ) -> Result<DescribeRolloutsResponse, Status> {
-    list_rollouts(caller, &request.base.unwrap_or_default()).await
+    let goal = Goal { kind: request.goal(), clients_per_million: request.clients_per_million };
+    list_rollouts(caller, &request.base.unwrap_or_default(), goal).await
 }
 
 /// Answers without a leader too, except for the progress of a version, on which pipelines rely.
 pub(in crate::admin) async fn list_rollouts(
     caller: &Caller,
     request: &ListRolloutsRequest,
+    goal: Goal,
 ) -> Result<DescribeRolloutsResponse, Status> {
     match caller.handle().barrier(caller.time_left().min(BARRIER_TIMEOUT)).await {
         Err(error) if request.version > 0 => Err(status::barrier(&error)),
         barrier => {
-            let mut response = rollouts(caller, request).await?;
+            let mut response = rollouts(caller, request, goal).await?;
             response.base.get_or_insert_default().may_be_stale = barrier.is_err();
             Ok(response)
         }
@@ -48,11 +51,12 @@ pub(in crate::admin) async fn list_rollouts(
 pub(crate) async fn rollouts(
     caller: &Caller,
     request: &ListRolloutsRequest,
+    goal: Goal,
 ) -> Result<DescribeRolloutsResponse, Status> {
     let directory = &caller.view()?.directory;
     let rows = select(caller, directory, request)?;
     let with_reach = request.project.is_empty() && directory.policies().next().is_some();
-    Ok(describe_rows(caller, directory, rows, request, with_reach).await)
+    Ok(describe_rows(caller, directory, rows, request, goal, with_reach).await)
 }
 
 /// The policies, without their reach, and the rollouts of these projects.
@@ -62,7 +66,7 @@ pub(in crate::admin) async fn rollouts_of(
     projects: &[Name],
 ) -> DescribeRolloutsResponse {
     let rows = projects.iter().flat_map(|project| rows_of(caller, directory, project)).collect();
-    describe_rows(caller, directory, rows, &ListRolloutsRequest::default(), false).await
+    describe_rows(caller, directory, rows, &ListRolloutsRequest::default(), Goal::default(), false).await
 }
 
 /// The rollouts of these environments. It asks no member if there is none.
@@ -73,7 +77,8 @@ pub(crate) async fn running_rollouts(
 ) -> DescribeRolloutsResponse {
     let rows =
         environments.into_iter().filter_map(|at| Some((at.clone(), directory.rollouts_at(&at)?.clone())));
-    describe_rows(caller, directory, rows.collect(), &ListRolloutsRequest::default(), false).await
+    describe_rows(caller, directory, rows.collect(), &ListRolloutsRequest::default(), Goal::default(), false)
+        .await
 }
 
 async fn describe_rows(
@@ -81,14 +86,15 @@ async fn describe_rows(
     directory: &Directory,
     mut rows: Vec<(EnvironmentRef, Rollouts)>,
     request: &ListRolloutsRequest,
+    goal: Goal,
     with_reach: bool,
 ) -> DescribeRolloutsResponse {
-    let awaited = if request.version > 0 { rows.first().cloned() } else { None };
+    let awaited = if request.version > 0 { rows.first().map(|(at, _)| at.clone()) } else { None };
     rows.retain(|(at, _)| !request.running || directory.running_rollout(at).is_some());
 
     let running = rows.iter().filter_map(|(at, _)| Some((at.clone(), directory.running_rollout(at)?.newest)));
     let mut asked: Vec<_> = running.collect();
-    asked.extend(awaited.iter().map(|(at, _)| (at.clone(), successor(directory, at, request.version))));
+    asked.extend(awaited.iter().map(|at| (at.clone(), successor(directory, at, request.version))));
     asked.dedup();
     let survey =
         if with_reach || !asked.is_empty() { Some(Survey::take(caller.handle(), asked).await) } else { None };
@@ -106,27 +112,27 @@ async fn describe_rows(
     }
     let known = survey.map(Survey::regions).unwrap_or_default();
     for (at, row) in &rows {
-        let additions = row.last.as_ref().and_then(|last| wire::rollout_additions(directory, last, &known));
-        response.rollouts.extend(additions.map(|additions| (at.to_string(), additions)));
+        let Some(last) = &row.last else { continue };
+        let mut additions = wire::rollout_additions(directory, last, &known);
+        if let Some(survey) = survey.filter(|_| last.is_running() || awaited.is_some()) {
+            let stages = 1..=last.policy.stage_count();
+            additions.answers = stages.map(|stage| survey.stage_answers(at, last, stage)).collect();
+        }
+        response.rollouts.insert(at.to_string(), additions);
     }
-    if let Some(rollout) = awaited.as_ref().and_then(|(at, _)| own_rollout(directory, at, request.version)) {
+    if let Some(rollout) = awaited.as_ref().and_then(|at| own_rollout(directory, at, request.version)) {
         let results = rollout.stages.iter().map(|stage| stage.result.clone());
         response.results = results.take_while(|result| !result.is_empty()).collect();
         response.verdicts = response.results.iter().map(|result| stage_verdict(result).into()).collect();
     }
-    response.is_rollout_rejected = awaited.as_ref().zip(survey).is_some_and(|((at, _), survey)| {
-        directory.running_rollout(at).is_some()
-            && survey.is_rejected(at, successor(directory, at, request.version))
-    });
-    response.progress = awaited.as_ref().zip(survey).map(|((at, _), survey)| {
-        let mut additions = survey.additions(at, successor(directory, at, request.version));
-        // With stages, the rollout's own result decides.
-        additions.is_rejected &= own_rollout(directory, at, request.version).is_none();
-        additions
-    });
-    let progress = awaited
-        .zip(survey)
-        .map(|((at, row), survey)| progress(directory, &at, &row, request.version, survey));
+    let mut progress = None;
+    if let Some((at, survey)) = awaited.zip(survey) {
+        let judged = survey.arrival(directory, &at, request.version, goal);
+        response.arrival = Some(judged.arrival);
+        response.progress = Some(judged.additions);
+        response.is_rollout_rejected = judged.is_rollout_rejected;
+        progress = Some(judged.progress);
+    }
     response.base = Some(ListRolloutsResponse {
         policies: directory
             .policies()
@@ -168,48 +174,6 @@ fn select(
 fn rows_of(caller: &Caller, directory: &Directory, project: &Name) -> Vec<(EnvironmentRef, Rollouts)> {
     let rows = directory.rollouts_of(project).filter(|(at, _)| caller.sees_environment(at));
     rows.map(|(at, row)| (at.clone(), row.clone())).collect()
-}
-
-/// The rollout that a version waits for. The lower version of a switch in the middle has none, because all regions
-/// get the switch at once.
-fn own_rollout<'a>(directory: &'a Directory, at: &EnvironmentRef, version: Version) -> Option<&'a Rollout> {
-    if directory.release(at, version).is_some_and(|release| release.follows.is_some()) {
-        return None;
-    }
-    directory.rollout_of(at, version).map(|rollout| &**rollout)
-}
-
-/// The version that carries this one's document after the switches in the middle of its rollout.
-fn successor(directory: &Directory, at: &EnvironmentRef, version: Version) -> Version {
-    own_rollout(directory, at, version).map_or(version, |rollout| rollout.newest)
-}
-
-fn progress(
-    directory: &Directory,
-    at: &EnvironmentRef,
-    row: &Rollouts,
-    version: Version,
-    survey: &Survey,
-) -> RolloutProgress {
-    let rollout = own_rollout(directory, at, version);
-    let mut later = directory.releases(at, version + 1..Version::MAX);
-    let rollback = later.find_map(|release| release.rollback_of.filter(|restored| *restored < version));
-    let (state, reason) = match (rollout, rollback) {
-        (Some(rollout), _) => (wire::state(rollout.state), rollout.reason.clone()),
-        _ if row.previous.as_ref().is_some_and(|previous| version < previous.version) => {
-            (State::Unspecified, String::new())
-        }
-        (None, Some(restored)) => (State::Superseded, format!("rollback to version {restored}")),
-        (None, None) => (State::Done, String::new()),
-    };
-    let counted = survey.progress(at, successor(directory, at, version), rollout);
-    RolloutProgress {
-        state: state.into(),
-        reason,
-        // A revert or switch during the survey gives every region a higher version, but not this document.
-        in_all_regions: counted.in_all_regions && rollout.is_none_or(Rollout::is_last_stage),
-        ..counted
-    }
 }
 
 fn environment(

@@ -146,13 +146,12 @@ pub(super) fn rollout(directory: &Directory, at: &EnvironmentRef, rollout: &Roll
     }
 }
 
-/// `None` if its policy has no additions.
 pub(super) fn rollout_additions(
     directory: &Directory,
     rollout: &Rollout,
     known: &Regions,
-) -> Option<RolloutAdditions> {
-    let policy = Some(&rollout.policy).filter(|policy| policy.has_additions())?;
+) -> RolloutAdditions {
+    let policy = &rollout.policy;
     let mut additions = RolloutAdditions::default();
     additions.stage_bake_ms =
         (1..=policy.stage_count()).map(|stage| policy.bake_s_of(stage) * 1_000).collect();
@@ -166,7 +165,7 @@ pub(super) fn rollout_additions(
             others => others,
         };
     }
-    Some(additions)
+    additions
 }
 
 /// The canary stage has its name in place of regions, so that older clients show it too.
@@ -181,7 +180,7 @@ pub(super) fn other_regions(policy: &Policy, known: &Regions) -> Vec<String> {
     known.keys().filter(is_other).cloned().collect()
 }
 
-pub(super) fn state(state: RolloutState) -> State {
+pub(crate) fn state(state: RolloutState) -> State {
     match state {
         RolloutState::Baking => State::Baking,
         RolloutState::Paused => State::Paused,

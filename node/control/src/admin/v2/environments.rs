@@ -24,6 +24,9 @@ use crate::status;
 /// Several round trips to the leader, and half of a client's attempt.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
+/// Keeps the list of all environments small.
+const MAX_LISTED_STOPS: usize = 5;
+
 /// A node without a leader responds from its own state.
 pub(super) async fn list_environments(
     caller: &Caller,
@@ -148,9 +151,10 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     message.kept_releases = directory.environment(at).and_then(|found| found.kept_releases).unwrap_or(0);
     message.large_documents = directory.environment(at).is_some_and(|found| found.takes_large_documents);
     message.pin_count = directory.listed_pins(at).count() as u32;
-    const OLDEST_STOPS: usize = 5;
-    let stops = directory.listed_pins(at).filter(|pin| pin.stop.is_some());
-    message.oldest_stops = stops.take(OLDEST_STOPS).map(|pin| wire::pin(pin)).collect();
+    let mut stops: Vec<_> = directory.listed_pins(at).filter(|pin| pin.stop.is_some()).collect();
+    stops.reverse();
+    message.stop_count = stops.len() as u32;
+    message.newest_stops = stops.into_iter().take(MAX_LISTED_STOPS).map(|pin| wire::pin(pin)).collect();
     message.queued_count = directory.queue(at).count() as u32;
     message
 }

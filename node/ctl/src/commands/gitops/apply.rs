@@ -27,6 +27,7 @@ use super::wait::Awaited;
 use super::work::{self, Work};
 use super::{bounds, check, matched, pins, report, wait, writes};
 use crate::commands::quota::QuotaOverride;
+use crate::commands::rollout::take_back::TakeBack;
 use crate::commands::write;
 use crate::error::CommandError;
 use crate::output::{Exit, Output};
@@ -205,9 +206,10 @@ impl Applier<'_> {
             }
             Err(error) => return Err(writes::failed(error)),
         };
+        let arrival = TakeBack::of_version(self.run.client, &work::parse(&name)?, version).await;
         let aborted = json!({
             "project": change.project, "environment": change.environment,
-            "aborted_version": planned.version, "version": version,
+            "aborted_version": planned.version, "version": version, "arrival": arrival,
         });
         self.made(&line(aborted, |_, _| {
             format!(
@@ -215,6 +217,7 @@ impl Applier<'_> {
                 planned.version
             )
         }));
+        arrival.note(self.run.output);
         // After a switch since the plan, the document is out of date.
         if self.state.head(&name).version != change.expect_version {
             return Ok(false);

@@ -266,7 +266,10 @@ fn policies(path: &Path) -> Result<BTreeMap<String, Policy>, CommandError> {
 }
 
 fn settings<T: DeserializeOwned>(path: &Path, hint: &str) -> Result<T, CommandError> {
-    let text = text::read_file(path).map_err(|error| invalid(path, &error.to_string()))?;
+    /// Holds thousands of policies. The parser needs 50 times a file's size.
+    const MAX_BYTES: u64 = 1_000_000;
+    let text = fs::File::open(path).and_then(|file| text::read(file, MAX_BYTES));
+    let text = text.map_err(|error| invalid(path, &error.to_string()))?;
     toml::from_str(&text).map_err(|error| {
         let start = error.span().map_or(0, |span| span.start);
         let line = 1 + text.bytes().take(start).filter(|byte| *byte == b'\n').count();

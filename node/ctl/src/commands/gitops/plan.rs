@@ -29,12 +29,12 @@ pub(super) struct Plan {
     pub(super) cluster_id: String,
     /// The message for each new release.
     pub(super) message: String,
-    #[serde(flatten)]
+    #[serde(flatten, skip_deserializing)]
     pub(super) overrides: Overrides,
     pub(super) changes: Vec<PlannedRelease>,
     pub(super) lists: Vec<PlannedList>,
     pub(super) limits: Vec<ChangedQuota>,
-    #[serde(flatten)]
+    #[serde(flatten, skip_deserializing)]
     pub(super) rollouts: PolicyChanges,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) on_its_way: Vec<OnItsWay>,
@@ -68,10 +68,24 @@ pub(super) struct Plan {
     pub(super) not_allowed: Vec<String>,
     #[serde(skip_deserializing, skip_serializing_if = "Vec::is_empty")]
     pub(super) other_pins: Vec<OtherPin>,
-    #[serde(flatten)]
+    #[serde(flatten, skip_deserializing)]
     pub(super) left_out: LeftOut,
     /// The number of environments, lists, quotas and policies that match the directory.
     pub(super) unchanged: usize,
+}
+
+impl Plan {
+    /// Reads each flattened part in a pass of its own. Serde would keep all unknown fields in memory for them, at 30 times
+    /// their size.
+    pub(super) fn parse(text: &str) -> serde_json::Result<Self> {
+        let plan = serde_json::from_str(text)?;
+        Ok(Self {
+            overrides: serde_json::from_str(text)?,
+            rollouts: serde_json::from_str(text)?,
+            left_out: serde_json::from_str(text)?,
+            ..plan
+        })
+    }
 }
 
 /// An environment whose running rollout has the directory's document.

@@ -50,7 +50,7 @@ struct Waiter {
     at: EnvironmentName,
     goal: Goal,
     began: Instant,
-    /// The bake times of the first rollout that it has seen.
+    /// The time that the stages of the first rollout that it has seen can take.
     bake: Option<Duration>,
     noted: Option<Step>,
     /// The rollout that it waits for, for the error after a timeout.
@@ -138,8 +138,8 @@ async fn poll(applier: &mut Applier<'_>, waiters: &mut Vec<Waiter>) -> Result<()
     };
     let running: Running = DescribedRollout::all(&described).map(|it| (it.environment_name(), it)).collect();
     let mut looks = Vec::new();
-    for chunk in waiters.chunks_mut(CONCURRENT_LOOKS) {
-        looks.extend(join_all(chunk.iter_mut().map(|it| it.look(applier.run.client, &running))).await);
+    for chunk in waiters.chunks(CONCURRENT_LOOKS) {
+        looks.extend(join_all(chunk.iter().map(|it| it.look(applier.run.client, &running))).await);
     }
     let mut result = Ok(());
     let mut is_state_fresh = false;
@@ -307,9 +307,9 @@ impl Waiter {
     }
 
     /// Judges its version, unless that is still rolling out and has time left.
-    async fn look(&mut self, client: &Client, running: &Running) -> Option<Result<Judgement, Error>> {
+    async fn look(&self, client: &Client, running: &Running) -> Option<Result<Judgement, Error>> {
         let is_due = self.is_late || self.rollout(running).is_none();
-        match &mut self.goal {
+        match &self.goal {
             Goal::Arrival { watch, .. } if is_due => Some(watch.look(client).await),
             _ => None,
         }
@@ -353,7 +353,7 @@ impl Waiter {
     }
 
     fn see(&mut self, described: &DescribedRollout, applier: &Applier<'_>) {
-        self.bake.get_or_insert(described.total_bake_time());
+        self.bake.get_or_insert(described.longest_time());
         let verb = if matches!(self.goal, Goal::Idle(_)) { "waits for" } else { "rolls out" };
         self.last_seen = Some(format!("it {verb} {}", position(described)));
         let rollout = &described.base;

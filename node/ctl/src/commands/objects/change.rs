@@ -15,9 +15,9 @@ use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
 
-use super::arrival::Arrival;
 use crate::commands::publish::Overrides;
 use crate::commands::queue::ticket;
+use crate::commands::rollout::take_back::TakeBack;
 use crate::commands::rollout::wait::WaitArgs;
 use crate::commands::{history, mirror, write};
 use crate::error::CommandError;
@@ -95,9 +95,21 @@ pub(super) async fn send(
     let response = written.map_err(|error| {
         let meets_rollout =
             matches!(&error.error, Error::Refused { reason, .. } if reason == reason::ROLLOUT_RUNNING);
+        let is_unknown =
+            matches!(&error.error, Error::NotFound { reason, .. } if reason == reason::UNKNOWN_OBJECT);
+        let may_create =
+            objects.changes.iter().any(|it| matches!(it.change, Some(Change::Put(_) | Change::Merge(_))));
         let error = with_hint(*error, at, now, queue).hint_if_missing(at);
         // The usual hint offers an abort, but the rollout may carry the correction.
-        if is_resume && meets_rollout && !now { error.hint(RESUME_HINT) } else { error }
+        if is_resume && meets_rollout && !now {
+            error.hint(RESUME_HINT)
+        } else if may_create && is_unknown {
+            error.hint(format!(
+                "`meridian flag list {at}` shows what there is, and a new id is written as TYPE/NAME"
+            ))
+        } else {
+            error
+        }
     })?;
     let version = match (&response.release, response.settled_version) {
         (Some(release), _) => release.version,
@@ -117,8 +129,13 @@ pub(super) async fn send(
     }
     // A stop that a leader of 0.6.0 has staged has not reached most clients yet, and `--wait` follows it.
     let is_stop = change.is_stop && !has_warning(&change, rule::STOP_UNFORCED);
-    let arrival = if is_stop && !validate_only && change.queued.is_none() && change.blocks_for_ms == 0 {
-        Some(Arrival::of(client, at, version, wait.requested().is_some()).await)
+    let is_rollback = objects.changes.iter().any(|it| matches!(it.change, Some(Change::AsInVersion(_))));
+    let arrival = if validate_only || change.queued.is_some() {
+        None
+    } else if is_stop && change.blocks_for_ms == 0 {
+        Some(TakeBack::of_stop(client, at, version).await)
+    } else if is_rollback && wait.requested().is_none() {
+        Some(TakeBack::of_version(client, at, version).await)
     } else {
         None
     };
@@ -225,8 +242,8 @@ struct Report {
     lines: Vec<String>,
     #[serde(flatten)]
     change: ChangedObjects,
-    #[serde(skip_serializing_if = "Arrival::is_uncounted")]
-    arrival: Option<Arrival>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    arrival: Option<TakeBack>,
 }
 
 fn has_warning(change: &ChangedObjects, rule: &str) -> bool {
@@ -281,7 +298,7 @@ fn words(changed: &Changed) -> Vec<String> {
 }
 
 impl Report {
-    fn new(change: ChangedObjects, objects: &Objects, arrival: Option<Arrival>) -> Self {
+    fn new(change: ChangedObjects, objects: &Objects, arrival: Option<TakeBack>) -> Self {
         let is_resume = objects.edits.iter().any(|edit| edit.resume);
         let switch = match objects.changes.first().and_then(|first| first.change.as_ref()) {
             _ if is_resume => Some(RESUMED),
@@ -292,7 +309,7 @@ impl Report {
             _ => change.is_stop.then_some("stopped"),
         };
         let is_everywhere = !has_warning(&change, rule::STOP_UNFORCED)
-            && arrival.as_ref().is_none_or(Arrival::is_on_all_nodes);
+            && arrival.as_ref().is_none_or(TakeBack::is_on_all_nodes);
         let mut lines = lines(&change, switch, is_everywhere);
         let described =
             change.changed.iter().filter(|it| !it.description.is_empty() && it.elsewhere.is_none());
@@ -322,8 +339,8 @@ impl View for Report {
         if change.validate_only {
             change.diff.lines().try_for_each(|line| writeln!(to, "{}", clean(line)))?;
         }
-        self.arrival.iter().try_for_each(|arrival| arrival.text(now_ms, to))?;
-        findings::write(change.warnings.iter().filter(|it| !is_first(it)), to)
+        findings::write(change.warnings.iter().filter(|it| !is_first(it)), to)?;
+        self.arrival.iter().try_for_each(|arrival| arrival.text(now_ms, to))
     }
 }
 

@@ -64,7 +64,7 @@ pub(super) async fn run(client: &Client, create: Create, output: Output) -> Resu
     let awaits_share = share.is_none() && !create.terms.validate_only;
     change::send(client, &create.environment, objects, 0, create.terms, output).await?;
     if awaits_share {
-        super::note_ramp(&create.environment, &create.name, output);
+        super::note_ramp(&create.environment, &create.name, None, output);
     }
     Ok(())
 }

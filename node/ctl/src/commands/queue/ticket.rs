@@ -44,7 +44,7 @@ pub(crate) async fn follow(
     output: Output,
 ) -> Result<config::Release, CommandError> {
     let began = Instant::now();
-    let limit = wait.limit.unwrap_or(GRACE + Duration::from_millis(queued.begins_in_ms.unwrap_or(0)));
+    let limit = wait.limit.unwrap_or(2 * (GRACE + Duration::from_millis(queued.begins_in_ms.unwrap_or(0))));
     let mut noted = String::new();
     loop {
         let news = match state(queued, client, at).await {

@@ -10,17 +10,17 @@ use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Abort, Options};
 use serde::Serialize;
-use tokio::time::timeout;
 
 use super::Step;
-use super::judgement::poll;
+use super::take_back::{self, TakeBack};
+use super::wait::WaitArgs;
 use crate::commands::{queue, write};
 use crate::findings;
 use crate::output::{Exit, Output};
 use crate::text::clean;
 use crate::view::View;
 
-pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(), Exit> {
+pub(super) async fn run(client: &Client, step: Step, wait: WaitArgs, output: Output) -> Result<(), Exit> {
     let at = &step.environment;
     let mut abort = Abort::default();
     abort.version = step.version.unwrap_or_default();
@@ -29,7 +29,9 @@ pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(
     let response = client.write(write::request(at, What::Abort(abort), options, &step.retry)).await?;
 
     // The abort is committed. A look-up that fails, or finds a later rollout, only shortens the answer.
-    let last = super::status::last_rollout(client, at).await;
+    let version = response.newest_version;
+    let mut seen = take_back::look(client, at, version).await;
+    let last = seen.as_mut().and_then(|seen| seen.last_rollout.take());
     let is_this = |last: &admin::Rollout| {
         last.state() == State::Aborted && step.version.is_none_or(|it| it == last.version)
     };
@@ -48,24 +50,15 @@ pub(super) async fn run(client: &Client, step: Step, output: Output) -> Result<(
             (format!("aborted the rollout of {at}"), DescribedRollout::new(known, None).into())
         }
     };
-    let aborted_version = rollout.version;
-    output.show(&Aborted {
+    queue::note_if_paused(client, at, output).await;
+    let aborted = Aborted {
         headline,
         rollout,
         warnings: response.warnings.into_iter().map(FindingView::from).collect(),
         pins: response.pins.into_iter().map(MetPin::from).collect(),
-    })?;
-    if aborted_version > 0
-        && let Ok(Ok(seen)) = timeout(2 * client.attempt_timeout(), poll(client, at, aborted_version)).await
-    {
-        for region in seen.unreachable_regions() {
-            output.warn(&format!(
-                "region {region} is unreachable, so its clients may keep version {aborted_version}"
-            ));
-        }
-    }
-    queue::note_if_paused(client, at, output).await;
-    Ok(())
+        arrival: TakeBack::new(at, version, seen),
+    };
+    wait.show_and_wait(client, at, version, &aborted, output).await
 }
 
 #[derive(Serialize)]
@@ -78,12 +71,14 @@ struct Aborted {
     warnings: Vec<FindingView>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pins: Vec<MetPin>,
+    arrival: TakeBack,
 }
 
 impl View for Aborted {
-    fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
+    fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         findings::write(self.warnings.iter().filter(|warning| findings::is_urgent(warning)), to)?;
         writeln!(to, "{}", clean(&self.headline))?;
-        findings::write(self.warnings.iter().filter(|warning| !findings::is_urgent(warning)), to)
+        findings::write(self.warnings.iter().filter(|warning| !findings::is_urgent(warning)), to)?;
+        self.arrival.text(now_ms, to)
     }
 }

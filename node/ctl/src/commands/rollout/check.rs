@@ -11,6 +11,7 @@ use clap::Args;
 use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views::{is_running, state_name};
 use meridian_client::proto::admin::ListRolloutsRequest;
+use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Abort, PassCheckRequest, WriteRequest, WriteResponse};
 use meridian_client::proto::reason;
@@ -18,7 +19,8 @@ use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 
 use super::goal::Goal;
-use super::judgement::poll;
+use super::judgement::{poll, question};
+use super::take_back::TakeBack;
 use super::wait::{self, POLL_INTERVAL, Wait};
 use crate::commands::operators;
 use crate::error::{CommandError, Kind};
@@ -53,7 +55,7 @@ pub struct CheckArgs {
     /// Check the rollout of this version [default: the last rollout]
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
     version: Option<u64>,
-    /// Exit with 11 after this time [default: the sum of the bake times and 10 minutes]
+    /// Exit with 11 after this time [default: 10 minutes, plus up to twice the bake time of each stage]
     #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
     wait_for: Option<Duration>,
     /// Let a failure also abort a mitigation, which is a rollout that only stops flags or moves users toward their safe
@@ -139,9 +141,10 @@ async fn check_one(client: &Client, args: &CheckArgs, output: Output) -> Result<
     };
     // The checker has seen nothing if the rollout was done before it began.
     if waited.reached {
-        let seen = poll(client, at, version).await?;
-        seen.rollout.map(|rollout| checker.must_be_required(&rollout)).transpose()?;
+        let mut seen = poll(client, question(at, version)).await?;
+        seen.take_rollout(version).map(|rollout| checker.must_be_required(&rollout)).transpose()?;
     }
+    checker.note_abort().await;
     waited.show_as(&waited, output)
 }
 
@@ -166,7 +169,7 @@ impl Checker<'_> {
         let at = &self.args.environment;
         let ended = async {
             loop {
-                match poll(self.client, at, self.version).await {
+                match poll(self.client, question(at, self.version)).await {
                     Ok(seen) if !is_running(seen.progress.state()) => return Ok(seen.progress.state()),
                     Err(error) if !error.is_retryable() => return Err(error),
                     Ok(_) | Err(_) => sleep(POLL_INTERVAL).await,
@@ -178,7 +181,18 @@ impl Checker<'_> {
             Err(error) = self.repeat() => return Err(error),
         };
         self.output.note(&format!("{at} version {}: {}", self.version, state_name(state)));
+        self.note_abort().await;
         Ok(())
+    }
+
+    /// Says who may still have the version if its rollout was aborted.
+    async fn note_abort(&self) {
+        let at = &self.args.environment;
+        let last =
+            super::status::last_rollout(self.client, at).await.filter(|last| last.has_version(self.version));
+        if let Some(aborted) = last.filter(|last| last.base.state() == State::Aborted) {
+            TakeBack::of_version(self.client, at, aborted.base.newest_version + 1).await.note(self.output);
+        }
     }
 
     /// Returns only an error that would recur. The wait notices the end of the rollout.
@@ -186,8 +200,11 @@ impl Checker<'_> {
         let mut last: Option<Run> = None;
         loop {
             // The wait reports what keeps a poll from its answer.
-            let seen = poll(self.client, &self.args.environment, self.version).await.unwrap_or_default();
-            if let Some(rollout) = seen.rollout.filter(|rollout| is_running(rollout.base.state())) {
+            let mut seen =
+                poll(self.client, question(&self.args.environment, self.version)).await.unwrap_or_default();
+            if let Some(rollout) =
+                seen.take_rollout(self.version).filter(|rollout| is_running(rollout.base.state()))
+            {
                 self.must_be_required(&rollout)?;
                 let stage = rollout.base.stage;
                 let could_pass = rollout.additions.has_baked;

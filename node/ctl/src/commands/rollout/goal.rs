@@ -3,17 +3,15 @@
 use std::fmt;
 use std::str::FromStr;
 
-use meridian_api::views::is_running;
-use meridian_client::proto::admin::RolloutProgress;
-use meridian_client::proto::admin::rollout::State;
+use meridian_client::proto::admin_v2::{self, DescribeRolloutsRequest};
 
-const MILLION: u64 = 1_000_000;
+const MILLION: u32 = 1_000_000;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Goal {
     Stage,
     Regions,
-    Clients { per_million: u64 },
+    Clients { per_million: u32 },
     Done,
 }
 
@@ -28,7 +26,7 @@ impl FromStr for Goal {
             ("regions", _) => Ok(Self::Regions),
             ("done", _) => Ok(Self::Done),
             (_, Some(percent @ 0.0..=100.0)) => {
-                Ok(Self::Clients { per_million: (percent * 1e4).round() as u64 })
+                Ok(Self::Clients { per_million: (percent * 1e4).round() as u32 })
             }
             _ => Err("write stage, regions, done, or a percentage of the clients up to 100%: clients:99%"),
         }
@@ -41,7 +39,7 @@ impl fmt::Display for Goal {
         match *self {
             Self::Stage => to.write_str("stage"),
             Self::Regions => to.write_str("regions"),
-            Self::Clients { per_million } => write!(to, "clients:{}%", per_million as f64 / 1e4),
+            Self::Clients { per_million } => write!(to, "clients:{}%", f64::from(per_million) / 1e4),
             Self::Done => to.write_str("done"),
         }
     }
@@ -52,24 +50,17 @@ impl Goal {
         self == Self::Clients { per_million: MILLION }
     }
 
-    pub(super) fn is_reached(self, progress: &RolloutProgress) -> bool {
-        let RolloutProgress { in_first_stage, in_all_regions, clients, updated_clients, .. } = *progress;
-        match self {
-            _ if is_lost(progress.state()) => false,
-            Self::Stage => in_first_stage,
-            Self::Regions => in_all_regions,
-            Self::Clients { per_million } => {
-                in_all_regions
-                    && updated_clients.saturating_mul(MILLION) >= clients.saturating_mul(per_million)
-            }
-            Self::Done => in_all_regions && progress.state() == State::Done,
+    pub(super) fn add_to(self, request: &mut DescribeRolloutsRequest) {
+        request.set_goal(match self {
+            Self::Stage => admin_v2::Goal::FirstStage,
+            Self::Regions => admin_v2::Goal::Regions,
+            Self::Clients { .. } => admin_v2::Goal::Clients,
+            Self::Done => admin_v2::Goal::Done,
+        });
+        if let Self::Clients { per_million } = self {
+            request.clients_per_million = per_million;
         }
     }
-}
-
-/// Whether no goal can be reached any more.
-pub(super) fn is_lost(state: State) -> bool {
-    !is_running(state) && state != State::Done
 }
 
 #[cfg(test)]

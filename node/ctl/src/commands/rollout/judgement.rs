@@ -1,18 +1,19 @@
-//! Judges whether a version has arrived. Every command that waits uses [`Watch`], so they all agree on the result.
+//! Asks a node whether a version has arrived, and turns its verdict into the result of a wait.
 
 use std::io::{self, Write};
 use std::time::Duration;
 
 use meridian_api::rollouts::DescribedRollout;
-use meridian_api::views::{ClientCount, Rollout, state_name};
+use meridian_api::views::{ClientCount, Rollout, state_name, verdict_name};
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{ListRolloutsRequest, RolloutProgress};
-use meridian_client::proto::admin_v2::ProgressAdditions;
+use meridian_client::proto::admin_v2::arrival::Verdict;
+use meridian_client::proto::admin_v2::{Arrival, DescribeRolloutsRequest, ProgressAdditions};
 use meridian_client::{Client, Error};
 use serde::Serialize;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep, timeout_at};
 
-use super::goal::{Goal, is_lost};
+use super::goal::Goal;
 use super::laggard::Laggard;
 use super::results::Results;
 use super::status::position;
@@ -22,55 +23,77 @@ use crate::output::{Exit, Output};
 use crate::text::{clean, counted, shell_word};
 use crate::view::View;
 
-/// How long the default wait gives clients to accept or reject a version. The guards of a rollout allow the same time.
-const REPORT_TIME: Duration = Duration::from_secs(15);
-
-/// The other goals do not depend on late reports. They only look once more, so that their count is current.
-const SECOND_LOOK: Duration = Duration::from_millis(400);
+/// The revision of the admin contract whose nodes give a verdict.
+const VERDICT_REVISION: u32 = 5;
 
 /// One look at a version.
 #[derive(Default)]
 pub(crate) struct Seen {
-    pub(crate) progress: RolloutProgress,
+    pub(super) progress: RolloutProgress,
     additions: ProgressAdditions,
-    pub(crate) is_rollout_rejected: bool,
-    /// The rollout of the version, unless a later one has begun.
-    pub(super) rollout: Option<DescribedRollout>,
+    /// `None` from a node of 0.6.0.
+    pub(super) arrival: Option<Arrival>,
+    pub(super) is_rollout_rejected: bool,
+    /// The last rollout of the environment, which may be that of another version.
+    pub(super) last_rollout: Option<DescribedRollout>,
     results: Results,
 }
 
 impl Seen {
-    pub(crate) fn count(&self) -> ClientCount {
+    pub(super) fn count(&self) -> ClientCount {
         ClientCount::new(&self.progress, &self.additions)
     }
 
-    pub(super) fn unreachable_regions(&self) -> &[String] {
-        &self.additions.unreachable_regions
-    }
-
-    fn reaches(&self, goal: Goal) -> bool {
-        let has_uncounted = self.additions.has_overflowed || self.additions.has_silent_node;
-        goal.is_reached(&self.progress) && !(has_uncounted && goal.is_for_all_clients())
+    /// The rollout of this version, unless a later one has begun.
+    pub(super) fn take_rollout(&mut self, version: u64) -> Option<DescribedRollout> {
+        self.last_rollout.take().filter(|rollout| rollout.has_version(version))
     }
 }
 
-/// Asks any member, so a wait outlasts a change of leader. It names the version, and so never takes a later rollout for its own.
-pub(crate) async fn poll(client: &Client, at: &EnvironmentName, version: u64) -> Result<Seen, Error> {
+/// It names the version, and so never takes a later rollout for its own.
+pub(super) fn question(at: &EnvironmentName, version: u64) -> DescribeRolloutsRequest {
     let (project, environment) = at.parts();
-    let described = client
-        .describe_rollouts(ListRolloutsRequest { project, environment, running: false, version })
-        .await?;
+    let mut request = DescribeRolloutsRequest::default();
+    request.base = Some(ListRolloutsRequest { project, environment, running: false, version });
+    request
+}
+
+/// Asks any member, so a wait outlasts a change of leader.
+pub(super) async fn poll(client: &Client, question: DescribeRolloutsRequest) -> Result<Seen, Error> {
+    let described = client.arrival(question).await?;
     let results = Results::of(&described);
-    let rollout = DescribedRollout::all(&described).last().filter(|it| it.has_version(version));
+    let last_rollout = DescribedRollout::all(&described).last();
     let progress =
         described.base.and_then(|it| it.progress).ok_or(Error::Malformed { missing: "progress" })?;
     Ok(Seen {
         progress,
         additions: described.progress.unwrap_or_default(),
+        arrival: described.arrival,
         is_rollout_rejected: described.is_rollout_rejected,
-        rollout,
+        last_rollout,
         results,
     })
+}
+
+/// Asks for a few seconds while `asks_again` holds, for a command that does not wait. `None` if no node answers in time.
+pub(super) async fn poll_briefly(
+    client: &Client,
+    question: DescribeRolloutsRequest,
+    asks_again: impl Fn(&Seen) -> bool,
+) -> Option<Seen> {
+    /// Streams have a version within this time, and edges have counted their clients.
+    const PATIENCE: Duration = Duration::from_millis(2_500);
+    const INTERVAL: Duration = Duration::from_millis(200);
+    let began = Instant::now();
+    let deadline = began + 2 * client.attempt_timeout();
+    let mut last = None;
+    while let Ok(Ok(seen)) = timeout_at(deadline, poll(client, question.clone())).await {
+        if !asks_again(last.insert(seen)) || began.elapsed() >= PATIENCE {
+            break;
+        }
+        sleep(INTERVAL).await;
+    }
+    last
 }
 
 /// Follows one version toward a goal.
@@ -78,8 +101,6 @@ pub(crate) struct Watch {
     at: EnvironmentName,
     pub(crate) version: u64,
     goal: Goal,
-    /// When the nodes first had the version as the goal asks. The clients' time for their reports begins then.
-    served_at: Option<Instant>,
 }
 
 /// What a wait reports if it ends after this look.
@@ -97,7 +118,8 @@ pub(crate) struct Judgement {
     #[serde(skip)]
     pub(crate) obstacle: Option<String>,
     #[serde(skip)]
-    pub(super) total_bake_time: Option<Duration>,
+    pub(super) longest_time: Option<Duration>,
+    verdict: String,
     pub(super) reached: bool,
     state: String,
     reason: String,
@@ -111,11 +133,22 @@ pub(crate) struct Judgement {
 
 impl Watch {
     pub(crate) fn new(at: &EnvironmentName, version: u64, goal: Goal) -> Self {
-        Self { at: at.clone(), version, goal, served_at: None }
+        Self { at: at.clone(), version, goal }
     }
 
-    pub(crate) async fn look(&mut self, client: &Client) -> Result<Judgement, Error> {
-        let seen = poll(client, &self.at, self.version).await?;
+    pub(crate) async fn look(&self, client: &Client) -> Result<Judgement, Error> {
+        let mut question = question(&self.at, self.version);
+        self.goal.add_to(&mut question);
+        let mut seen = poll(client, question.clone()).await?;
+        if seen.arrival.is_none() {
+            question.needs = VERDICT_REVISION;
+            seen = poll(client, question).await.map_err(|_| Error::Invalid {
+                message:
+                    "only nodes of 0.6.0 answer, and they cannot say whether a version has arrived: upgrade \
+                          the nodes, or wait with the `meridian` command of 0.6.0"
+                        .to_owned(),
+            })?;
+        }
         Ok(self.judge(seen))
     }
 
@@ -125,22 +158,14 @@ impl Watch {
         CommandError::new(Kind::NotInTime, message).hint(self.wait_again(State::Unspecified, None))
     }
 
-    fn judge(&mut self, seen: Seen) -> Judgement {
-        let is_served = seen.reaches(self.goal);
+    fn judge(&self, mut seen: Seen) -> Judgement {
         let count = seen.count();
-        let Seen { progress, additions, rollout, results, .. } = seen;
-        let total_bake_time = rollout.as_ref().map(DescribedRollout::total_bake_time);
+        let rollout = seen.take_rollout(self.version);
+        let Seen { progress, additions, arrival, results, .. } = seen;
+        let arrival = arrival.unwrap_or_default();
+        let longest_time = rollout.as_ref().map(DescribedRollout::longest_time);
         let rollout = rollout.map(Rollout::from);
-        let state = progress.state();
-
-        let heeds_reports = self.goal == Goal::Done;
-        let is_rejected = is_served && heeds_reports && additions.is_rejected;
-        let is_final = if is_served {
-            let waited = self.served_at.get_or_insert_with(Instant::now).elapsed();
-            additions.awaited_clients == 0 || waited >= if heeds_reports { REPORT_TIME } else { SECOND_LOOK }
-        } else {
-            is_lost(state)
-        };
+        let (state, verdict) = (progress.state(), arrival.verdict());
 
         let clients = count.sentence_with_share(&format!("version {}", self.version));
         let clients = clean(clients.as_deref().unwrap_or("no client is connected")).into_owned();
@@ -153,33 +178,43 @@ impl Watch {
             Some(rollout) if rollout.state == state => position_with_hold(rollout),
             _ => format!("{}: {}", state_name(state), progress.reason),
         };
-        let result = if is_lost(state) {
-            Err(self.ended(state, &position))
-        } else if is_rejected {
-            Err(self.rejected(&clients))
-        } else if is_served {
-            let warnings = if heeds_reports { warnings(&additions, self.version) } else { String::new() };
-            Ok(results.after(format!("{}; {clients}{warnings}", self.arrived(&progress, &count))))
-        } else {
-            let why = match state {
-                State::Baking => format!("; the rollout continues: {position}"),
-                State::Paused => format!("; the rollout waits: {position}"),
-                _ if progress.in_all_regions => String::new(),
-                _ => format!("; not all regions are known to serve version {}", self.version),
-            };
-            let error = CommandError::new(Kind::NotInTime, format!("not in time: {clients}{why}"));
-            Err(error.hint(self.wait_again(state, drain.as_deref())))
+        let awaits_answers = self.goal == Goal::Done && state == State::Done && progress.in_all_regions;
+        let result = match verdict {
+            Verdict::Ended => Err(self.ended(state, &position)),
+            Verdict::Rejected => Err(self.rejected(&clients)),
+            Verdict::Reached => {
+                let warnings =
+                    if self.goal == Goal::Done { self.warnings(&additions, &arrival) } else { String::new() };
+                Ok(results.after(format!("{}; {clients}{warnings}", self.arrived(&progress, &count))))
+            }
+            _ => {
+                let why = match state {
+                    State::Baking => format!("; the rollout continues: {position}"),
+                    State::Paused => format!("; the rollout waits: {position}"),
+                    _ if awaits_answers => format!("; {}", unanswered(&arrival)),
+                    _ if progress.in_all_regions => String::new(),
+                    _ => format!("; not all regions are known to serve version {}", self.version),
+                };
+                let error = CommandError::new(Kind::NotInTime, format!("not in time: {clients}{why}"));
+                Err(error.hint(self.wait_again(state, drain.as_deref())))
+            }
         };
         // A client is missing only for some time, so the last line may no longer name it.
         let misses_clients = matches!(self.goal, Goal::Clients { .. })
             && (additions.missing_clients > 0 || additions.has_silent_node);
+        let obstacle = match verdict {
+            Verdict::Pending if awaits_answers && !arrival.is_counting => Some(unanswered(&arrival)),
+            Verdict::Pending => drain.or(misses_clients.then_some(clients)),
+            _ => None,
+        };
         Judgement {
             result,
-            is_final,
-            is_rejected,
-            obstacle: if is_served { None } else { drain.or(misses_clients.then_some(clients)) },
-            total_bake_time,
-            reached: is_served && !is_rejected,
+            is_final: verdict == Verdict::Ended || (verdict != Verdict::Pending && !arrival.is_counting),
+            is_rejected: verdict == Verdict::Rejected,
+            obstacle,
+            longest_time,
+            verdict: verdict_name(verdict),
+            reached: verdict == Verdict::Reached,
             state: state_name(state),
             reason: progress.reason,
             count,
@@ -201,6 +236,18 @@ impl Watch {
         } else {
             format!("the first stage serves {at} version {version}")
         }
+    }
+
+    /// A line for the rejections, and one for the missing answers. Both are too few to change the verdict.
+    fn warnings(&self, additions: &ProgressAdditions, arrival: &Arrival) -> String {
+        let line = |count: u64, what: &str| match count {
+            0 => String::new(),
+            count => {
+                format!("\nwarning: version {} {what} {}", self.version, counted(count as usize, "client"))
+            }
+        };
+        line(additions.rejecting_clients, "is rejected by")
+            + &line(arrival.unanswered_clients, "has no answer yet from")
     }
 
     fn ended(&self, state: State, position: &str) -> CommandError {
@@ -253,14 +300,11 @@ fn drain_hint(unreachable_regions: &[String], goal: Goal) -> Option<String> {
     ))
 }
 
-/// A line for the rejections that are too few to fail the wait, and one for the clients that have not answered.
-fn warnings(additions: &ProgressAdditions, version: u64) -> String {
-    let line = |count: u64, what: &str| match count {
-        0 => String::new(),
-        count => format!("\nwarning: version {version} {what} {}", counted(count as usize, "client")),
-    };
-    line(additions.rejecting_clients, "is rejected by")
-        + &line(additions.awaited_clients, "has no answer yet from")
+fn unanswered(arrival: &Arrival) -> String {
+    format!(
+        "no answer yet from {} that can reject it",
+        counted(arrival.unanswered_clients as usize, "client")
+    )
 }
 
 pub(super) fn position_with_hold(rollout: &Rollout) -> String {
@@ -295,16 +339,12 @@ mod tests {
     use super::*;
     use crate::view::golden::check;
 
-    fn watch(goal: &str) -> Watch {
-        Watch::new(&"shop/live".parse().unwrap(), 42, goal.parse().unwrap())
-    }
-
-    fn waited(goal: &str, state: State, in_all_regions: bool, updated_clients: u64) -> Judgement {
+    fn waited(goal: &str, verdict: Verdict, state: State, updated_clients: u64) -> Judgement {
         let progress = RolloutProgress {
             state: state.into(),
             reason: String::new(),
             in_first_stage: true,
-            in_all_regions,
+            in_all_regions: true,
             clients: 1_000,
             updated_clients,
             laggards: vec![rollout_progress::Laggard {
@@ -314,55 +354,33 @@ mod tests {
                 ..Default::default()
             }],
         };
-        watch(goal).judge(Seen { progress, ..Seen::default() })
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn default_wait_gives_clients_their_time_and_then_warns() {
-        let seen = || {
-            let mut additions = ProgressAdditions::default();
-            additions.awaited_clients = 1;
-            let progress =
-                RolloutProgress { state: State::Done.into(), in_all_regions: true, ..Default::default() };
-            Seen { progress, additions, ..Seen::default() }
-        };
-        let mut watch = watch("done");
-        assert!(!watch.judge(seen()).is_final);
-        tokio::time::advance(REPORT_TIME).await;
-        let judged = watch.judge(seen());
-        assert!(judged.is_final);
-        assert!(judged.result.unwrap().ends_with("warning: version 42 has no answer yet from 1 client"));
+        let mut arrival = Arrival::default();
+        arrival.set_verdict(verdict);
+        let watch = Watch::new(&"shop/live".parse().unwrap(), 42, goal.parse().unwrap());
+        watch.judge(Seen { progress, arrival: Some(arrival), ..Seen::default() })
     }
 
     #[test]
-    fn exit_code_follows_goal_and_progress() {
-        for (goal, state, in_all_regions, updated_clients, expected) in [
-            ("stage", State::Paused, false, 0, 0),
-            ("regions", State::Baking, false, 0, 11),
-            ("regions", State::Baking, true, 0, 0),
-            ("clients:99.9%", State::Baking, true, 999, 0),
-            ("clients:99.9%", State::Done, true, 998, 11),
-            ("clients:50%", State::Baking, false, 999, 11),
-            ("done", State::Baking, true, 1_000, 11),
-            ("done", State::Done, false, 1_000, 11),
-            ("done", State::Done, true, 0, 0),
-            ("stage", State::Reverted, true, 1_000, 13),
-            ("regions", State::Aborted, true, 1_000, 13),
-            ("done", State::Superseded, true, 1_000, 13),
-            ("stage", State::Unspecified, true, 1_000, 1),
+    fn exit_code_follows_the_verdict() {
+        for (verdict, state, expected) in [
+            (Verdict::Reached, State::Done, 0),
+            (Verdict::Pending, State::Done, 11),
+            (Verdict::Rejected, State::Done, 13),
+            (Verdict::Ended, State::Aborted, 13),
+            (Verdict::Ended, State::Unspecified, 1),
         ] {
-            let result = waited(goal, state, in_all_regions, updated_clients).result;
-            assert_eq!(result.err().map_or(0, |error| error.exit_code()), expected, "{goal}, {state:?}");
+            let result = waited("done", verdict, state, 0).result;
+            assert_eq!(result.err().map_or(0, |error| error.exit_code()), expected, "{verdict:?}, {state:?}");
         }
     }
 
     #[test]
     fn late_wait_matches_golden() {
-        let late = waited("clients:99%", State::Done, true, 970);
+        let late = waited("clients:99%", Verdict::Pending, State::Done, 970);
         check(
             &late,
             "LAGGARD  REGION   KEY  HAS  WHY\nnode 5   eu-west       -    does not answer\n",
-            r#"{"reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"reported_clients":0,"missing_clients":0,"unconfirmed":["node 5 in eu-west does not answer"],"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"rollout":null}"#,
+            r#"{"verdict":"pending","reached":false,"state":"done","reason":"","clients":1000,"updated_clients":970,"reported_clients":0,"missing_clients":0,"unconfirmed":["node 5 in eu-west does not answer"],"laggards":[{"name":"node 5","region":"eu-west","key":"","version":0,"why":"does not answer"}],"rollout":null}"#,
         );
         assert!(late.result.unwrap_err().text().contains(
             "not in time: version 42 was sent to 970 of 1000 connected clients; node 5 in eu-west does not answer"
@@ -372,23 +390,9 @@ mod tests {
     #[test]
     fn wait_says_all_only_without_a_silent_node() {
         assert_eq!(
-            waited("done", State::Done, true, 1_000).result.ok().unwrap(),
+            waited("done", Verdict::Reached, State::Done, 1_000).result.ok().unwrap(),
             "done: shop/live version 42 is served; version 42 was sent to 1000 of 1000 connected clients; node 5 \
              in eu-west does not answer, so its clients may not have it"
         );
-    }
-
-    #[test]
-    fn overflowed_registry_or_silent_node_holds_only_the_wait_for_all_clients() {
-        let progress =
-            RolloutProgress { state: State::Done.into(), in_all_regions: true, ..Default::default() };
-        let mut seen = Seen { progress, ..Seen::default() };
-        for has_overflowed in [true, false] {
-            seen.additions.has_overflowed = has_overflowed;
-            seen.additions.has_silent_node = !has_overflowed;
-            let reached =
-                ["done", "clients:99%", "clients:100%"].map(|goal| seen.reaches(goal.parse().unwrap()));
-            assert_eq!(reached, [true, true, false]);
-        }
     }
 }

@@ -8,14 +8,14 @@ use meridian_client::Client;
 use meridian_client::proto::admin::rollout::State;
 use meridian_client::proto::admin::{self, ListRolloutsRequest};
 use serde::Serialize;
-use tokio::time::timeout;
 
+use super::judgement::{Seen, poll_briefly, question};
 use super::time_unit::time_unit;
 use crate::commands::environments::{self, Environment};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::Table;
-use crate::text::clean;
+use crate::text::{clean, or_unknown};
 use crate::view::View;
 
 pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Output) -> Result<(), Exit> {
@@ -23,43 +23,55 @@ pub(super) async fn run(client: &Client, at: Option<EnvironmentName>, output: Ou
     let described = client
         .describe_rollouts(ListRolloutsRequest { project, environment, running: at.is_none(), version: 0 })
         .await?;
-    let rollouts = DescribedRollout::all(&described).map(Rollout::from).collect();
+    let mut rollouts: Vec<_> = DescribedRollout::all(&described).map(Rollout::from).collect();
     let listed = described.base.unwrap_or_default();
     if listed.may_be_stale {
         output.note("note: the node cannot reach a leader, so this may be out of date; without a leader, rollouts stand still and holds are unknown");
     }
     let policy = at.as_ref().map(|_| next_policy(&listed).to_owned());
     let environment = match &at {
-        Some(at) => environments::glance(client, Some(at)).await.pop(),
+        Some(at) => environments::glance(client, Some(at)).await.and_then(|mut all| all.pop()),
         None => None,
     };
-    let served = served(client, &listed).await;
+    let mut served = None;
+    if let Some((version, mut seen)) = look_at_newest(client, at.as_ref(), &listed).await {
+        rollouts = seen.last_rollout.take().into_iter().map(Rollout::from).collect();
+        let count = seen.count();
+        let sentence = count.sentence_with_share(&format!("version {version}"));
+        served = sentence.map(|sentence| Served { sentence, version, count });
+    }
     output.show(&Status { at, rollouts, policy, may_be_stale: listed.may_be_stale, served, environment })
 }
 
-/// `None` while a rollout runs, because its stages have the counts. Also `None` if the look-up fails or finds nothing.
-async fn served(client: &Client, listed: &admin::ListRolloutsResponse) -> Option<Served> {
-    let row = listed.environments.first()?;
+/// Asks the nodes about the newest version. `None` while a rollout runs, because its stages have their answers already.
+async fn look_at_newest(
+    client: &Client,
+    at: Option<&EnvironmentName>,
+    listed: &admin::ListRolloutsResponse,
+) -> Option<(u64, Seen)> {
+    let (at, row) = at.zip(listed.environments.first())?;
     let version = row.newest_version;
     if listed.may_be_stale || version == 0 || row.rollout.as_ref().is_some_and(|it| is_running(it.state())) {
         return None;
     }
-    let asked = ListRolloutsRequest {
-        project: row.project.clone(),
-        environment: row.environment.clone(),
-        running: false,
-        version,
-    };
-    let described =
-        timeout(environments::glance_time(client), client.describe_rollouts(asked)).await.ok()?.ok()?;
-    let count = ClientCount::new(&described.base?.progress?, &described.progress?);
-    Some(Served { sentence: count.sentence_with_share(&format!("version {version}"))?, version, count })
+    let is_counting = |seen: &Seen| seen.arrival.as_ref().is_some_and(|arrival| arrival.is_counting);
+    Some((version, poll_briefly(client, question(at, version), is_counting).await?))
 }
 
-/// Completes the answer to a step, which lacks the additions. The step is committed, so a failed look-up is ignored.
+/// Completes the answer to a step with what the nodes report. The step is committed, so a failed look-up is ignored.
 pub(super) async fn complete(client: &Client, at: &EnvironmentName, answer: admin::Rollout) -> Rollout {
-    let same = last_rollout(client, at).await.filter(|last| last.base.version == answer.version);
-    DescribedRollout::new(answer, same.map(|same| same.additions)).into()
+    let is_same = |last: &DescribedRollout| {
+        (last.base.version, last.base.state, last.base.stage) == (answer.version, answer.state, answer.stage)
+    };
+    match last_rollout(client, at).await {
+        Some(last) if is_same(&last) => last.into(),
+        last => {
+            let mut additions =
+                last.filter(|last| last.base.version == answer.version).map(|last| last.additions);
+            additions.iter_mut().for_each(|additions| additions.answers.clear());
+            DescribedRollout::new(answer, additions).into()
+        }
+    }
 }
 
 /// `None` also if the look-up fails.
@@ -127,7 +139,7 @@ impl Status {
     }
 }
 
-pub(super) fn headline(rollout: &Rollout) -> String {
+pub(crate) fn headline(rollout: &Rollout) -> String {
     let Rollout { project, environment, version, newest_version, author, message, .. } = rollout;
     let switched = if newest_version == version { String::new() } else { format!(" (now {newest_version})") };
     let message = if message.is_empty() { String::new() } else { format!(", \"{message}\"") };
@@ -157,16 +169,19 @@ pub(super) fn position(rollout: &Rollout) -> String {
 impl View for Rollout {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
         writeln!(to, "{}", clean(&headline(self)))?;
-        let mut table = Table::new(["STAGE", "REGIONS", "SERVES", "CLIENTS", "RESULT"]);
-        for (Stage { regions, serves, clients, updated_clients, result, .. }, number) in
+        let mut table = Table::new(["STAGE", "REGIONS", "TARGET", "SERVES", "CLIENTS", "RESULT"]);
+        for (Stage { regions, target, serves, nodes, clients, updated_clients, result, .. }, number) in
             self.stages.iter().zip(1u32..)
         {
             table.row([
                 number.to_string(),
                 if regions.is_empty() { "all others".to_owned() } else { regions.join("+") },
-                serves.to_string(),
+                target.to_string(),
+                if *nodes == Some(0) { "-".to_owned() } else { or_unknown(*serves) },
                 if is_running(self.state) {
-                    format!("{updated_clients} of {clients}")
+                    or_unknown(
+                        updated_clients.zip(*clients).map(|(updated, all)| format!("{updated} of {all}")),
+                    )
                 } else {
                     "-".to_owned()
                 },
@@ -192,6 +207,8 @@ impl View for Rollout {
 
 #[cfg(test)]
 mod tests {
+    use meridian_client::proto::admin_v2::{RolloutAdditions, StageAnswers};
+
     use super::*;
     use crate::view::golden::check;
 
@@ -226,14 +243,20 @@ mod tests {
             hold: "node 5 is silent".into(),
             ..Default::default()
         };
+        let mut additions = RolloutAdditions::default();
+        for (asked, answered, serves) in [(1, 1, Some(42)), (2, 1, None), (1, 0, None)] {
+            let mut answers = StageAnswers::default();
+            (answers.asked, answers.answered, answers.serves) = (asked, answered, serves);
+            additions.answers.push(answers);
+        }
         check(
-            &Rollout::from(DescribedRollout::new(rollout, None)),
+            &Rollout::from(DescribedRollout::new(rollout, Some(additions))),
             "shop/live version 42, \"new\\nprices\" by ann: stage 2 of 3, 4 of 10 min baked\n\
-             STAGE  REGIONS     SERVES  CLIENTS     RESULT\n\
-             1      canary      42      14 of 14    good\n\
-             2      eu-west     42      209 of 212  held: node 5 is silent\n\
-             3      all others  41      0 of 640\n",
-            r#"{"project":"shop","environment":"live","version":42,"newest_version":42,"from_version":41,"author":"ann","message":"new\nprices","policy":"default","state":"baking","stage":2,"stages":[{"regions":["canary"],"serves":42,"clients":14,"updated_clients":14,"result":"good","bake_ms":600000},{"regions":["eu-west"],"serves":42,"clients":212,"updated_clients":209,"result":"held: node 5 is silent","bake_ms":600000},{"regions":[],"serves":41,"clients":640,"updated_clients":0,"result":"","bake_ms":600000}],"bake_ms":600000,"baked_ms":250000,"left_ms":950000,"confirm":false,"reason":"","operator":"","hold":"node 5 is silent","dry_run":""}"#,
+             STAGE  REGIONS     TARGET  SERVES   CLIENTS     RESULT\n\
+             1      canary      42      42       14 of 14    good\n\
+             2      eu-west     42      unknown  209 of 212  held: node 5 is silent\n\
+             3      all others  41      unknown  unknown\n",
+            r#"{"project":"shop","environment":"live","version":42,"newest_version":42,"from_version":41,"author":"ann","message":"new\nprices","policy":"default","state":"baking","stage":2,"stages":[{"regions":["canary"],"target":42,"serves":42,"nodes":1,"clients":14,"updated_clients":14,"result":"good","bake_ms":600000},{"regions":["eu-west"],"target":42,"serves":null,"nodes":2,"clients":212,"updated_clients":209,"result":"held: node 5 is silent","bake_ms":600000},{"regions":[],"target":41,"serves":null,"nodes":1,"clients":null,"updated_clients":null,"result":"","bake_ms":600000}],"bake_ms":600000,"baked_ms":250000,"left_ms":950000,"confirm":false,"reason":"","operator":"","hold":"node 5 is silent","dry_run":""}"#,
         );
     }
 }

@@ -21,7 +21,7 @@ use crate::output::{Exit, Output};
 use crate::text::clean;
 use crate::view::{View, line};
 
-/// The default wait beyond the bake times, for elections and short holds.
+/// The default wait beyond the time of the stages, for elections and short holds.
 pub(crate) const GRACE: Duration = Duration::from_secs(600);
 
 /// Stages move on ticks, which come once a second.
@@ -31,12 +31,12 @@ pub(crate) const POLL_INTERVAL: Duration = Duration::from_millis(500);
 pub struct WaitArgs {
     /// Wait until the change has arrived. The default, `done`, waits until the last stage has baked. `stage` waits for
     /// the first stage, `regions` for all regions, and `clients:99%` also for that percentage of the connected clients.
-    /// Exits with 13 if the rollout is reverted, aborted or superseded. Without stages, `done` also exits with 13 if
-    /// clients reject the version
+    /// Exits with 13 if the rollout is reverted, aborted or superseded. Without stages, `done` waits for the clients
+    /// that can reject the version, and exits with 13 if they do
     #[arg(long, value_name = "WHAT", num_args = 0..=1, default_missing_value = "done")]
     wait: Option<Goal>,
-    /// Wait at most this long, then list what is still behind and exit with 11 [default: the sum of the bake times and
-    /// 10 minutes]
+    /// Wait at most this long, then list what is still behind and exit with 11 [default: 10 minutes, plus up to
+    /// twice the bake time of each stage]
     #[arg(long, value_name = "TIME", value_parser = flags::wait_time)]
     wait_for: Option<Duration>,
 }
@@ -168,15 +168,15 @@ impl Wait {
         output: Output,
     ) -> Result<Judgement, CommandError> {
         let began = Instant::now();
-        let mut watch = Watch::new(at, version, self.goal);
+        let watch = Watch::new(at, version, self.goal);
         let mut limit = self.limit.unwrap_or(GRACE);
         let mut noted_step = None;
         let mut has_noted_obstacle = false;
         loop {
             match watch.look(client).await {
                 Ok(judged) => {
-                    if let (None, Some(bake_time)) = (self.limit, judged.total_bake_time) {
-                        limit = GRACE + bake_time;
+                    if let (None, Some(stages)) = (self.limit, judged.longest_time) {
+                        limit = GRACE + stages;
                     }
                     if judged.is_final || began.elapsed() >= limit {
                         return Ok(judged);

@@ -12,18 +12,19 @@ use meridian_client::proto::admin::diagnosis::Severity;
 use meridian_client::proto::admin_v2::{self, DescribeClusterResponse};
 use serde::Serialize;
 
+use crate::commands::environments::{write_first, write_some};
 use crate::table::{Column, write_table};
-use crate::text::{age, clean, counted, span, until, utc};
+use crate::text::{age, counted, or_unknown, span, until, utc};
 
 /// Applies to text only.
-const MAX_EDGES_SHOWN: usize = 20;
+const MAX_EDGES_SHOWN: usize = 10;
 
 const EDGE_COLUMNS: &[Column<Edge>] = &[
     ("EDGE", |edge, _| edge.name.clone()),
     ("REGION", |edge, _| edge.region.clone()),
     ("HEALTH", |edge, _| edge.health()),
-    ("UPTIME", |edge, _| if edge.uptime_ms == 0 { "unknown".into() } else { span(edge.uptime_ms) }),
-    ("STREAMS", |edge, _| edge.streams.to_string()),
+    ("UPTIME", |edge, _| or_unknown(edge.uptime_ms.map(span))),
+    ("STREAMS", |edge, _| or_unknown(edge.streams)),
 ];
 
 /// A list is shorter than its count if the node has cut it.
@@ -54,8 +55,9 @@ struct Faults {
 struct Edge {
     name: String,
     region: String,
-    streams: u64,
-    uptime_ms: u64,
+    /// Both are `None` while it does not report.
+    streams: Option<u64>,
+    uptime_ms: Option<u64>,
     /// `None` while it reports.
     silent_ms: Option<u64>,
     /// It reports, but is not current.
@@ -83,8 +85,8 @@ impl From<DescribeClusterResponse> for Outlook {
              }| Edge {
                 name,
                 region,
-                streams,
-                uptime_ms,
+                streams: silent_ms.is_none().then_some(streams),
+                uptime_ms: silent_ms.is_none().then_some(uptime_ms),
                 silent_ms,
                 stale: is_stale,
                 staleness_ms,
@@ -121,12 +123,13 @@ impl Outlook {
             write_table(EDGE_COLUMNS, &self.edges[..self.edges.len().min(MAX_EDGES_SHOWN)], now_ms, to)?;
         }
         if let Some(more @ 1..) = self.edge_count.checked_sub(MAX_EDGES_SHOWN) {
-            writeln!(to, "and {}: see --output json", counted(more, "more edge"))?;
+            writeln!(to, "and {}: see `meridian status --output json`", counted(more, "more edge"))?;
         }
-        let mut facts = self.expiring.iter().map(|credential| credential.fact(now_ms)).chain(self.unlisted());
-        facts.try_for_each(|fact| writeln!(to, "EXPIRING: {}", clean(&fact)))?;
+        let expiring =
+            self.expiring.iter().map(|credential| format!("EXPIRING: {}", credential.fact(now_ms)));
+        write_some(expiring.collect(), self.expiring_count, "key list` and `meridian operator list", to)?;
         let refusals = self.refusals.iter().map(|it| format!("{it}; see `meridian limit show`"));
-        refusals.chain(self.notes()).try_for_each(|note| writeln!(to, "NOTE: {}", clean(&note)))
+        write_first(refusals.chain(self.notes()).map(|note| format!("NOTE: {note}")).collect(), "doctor", to)
     }
 
     pub(crate) fn diagnoses(&self, now_ms: u64) -> Vec<Diagnosis> {

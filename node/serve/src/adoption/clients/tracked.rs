@@ -29,6 +29,8 @@ pub struct TrackedStream {
     pub is_ended_by_node: bool,
     /// Its connection ends although the client has not closed it.
     pub is_lost: bool,
+    /// From this time on, the client ends the stream because of its own deadline.
+    pub(in crate::adoption) deadline: Option<u64>,
     /// Above 0 for the client of an agent, of which the node hears late.
     pub(crate) ended_ms_ago: u64,
 }
@@ -82,6 +84,7 @@ impl Drop for TrackedStream {
         let ending = match (self.is_ended_by_node, self.is_lost || hangs) {
             (true, _) => Ending::SentAway,
             (false, true) => Ending::Silent,
+            (false, false) if self.deadline.is_some_and(|deadline| deadline <= now) => Ending::Deadline,
             (false, false) => Ending::Left,
         };
         self.clients.streams.fetch_sub(1, Relaxed);
@@ -93,6 +96,7 @@ impl Drop for TrackedStream {
             }
             ended.push_back(LocalStream {
                 is_cut: self.is_ended_by_node,
+                has_reached_deadline: ending == Ending::Deadline,
                 ended_ms: now,
                 ..local::describe(self.place, &stream, now)
             });

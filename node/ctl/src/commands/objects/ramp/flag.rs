@@ -101,6 +101,11 @@ impl Flag {
         self.is_active() && self.rules["reach"] == "nobody" && Share::of(&self.rules, self.users).is_ok()
     }
 
+    /// The conditions of the rule that has the share, if it has any.
+    pub(in crate::commands::objects) fn condition(&self) -> Option<String> {
+        Share::of(&self.rules, self.users).ok()?.condition()
+    }
+
     fn is_active(&self) -> bool {
         self.rules["state"] == "active"
     }

@@ -15,6 +15,7 @@ use super::climb::{LOOK_INTERVAL, Launch, Seen, Step};
 use super::flag::Flag;
 use crate::commands::rollout::goal::Goal;
 use crate::commands::rollout::judgement::Watch;
+use crate::commands::rollout::take_back::TakeBack;
 use crate::commands::{operators, write};
 use crate::error::CommandError;
 use crate::flags::Retry;
@@ -225,7 +226,9 @@ impl Launch for OnCluster<'_> {
             }
             sleep(LOOK_INTERVAL).await;
         };
+        let version = written.release.as_ref().map_or(written.newest_version, |release| release.version);
         self.tell(written);
+        TakeBack::of_stop(self.client, &self.ramp.environment, version).await.note(self.output);
         Ok(())
     }
 

@@ -124,7 +124,8 @@ pub(crate) enum Command {
     /// Probe one node or edge without a token, for Docker, Compose and ECS
     ///
     /// Use `live` where a failed probe ends the container, because a drained node is not ready and must keep
-    /// running. Without --admin, the command asks the gRPC health service of the first endpoint.
+    /// running. Without --admin, the command asks the gRPC health service of the first endpoint of --endpoints or the context.
+    /// If only MERIDIAN_ENDPOINTS names endpoints, as beside an agent, it asks the agent or node at 127.0.0.1:7403.
     #[command(after_help = "Examples:\n  \
         meridian health live --admin 127.0.0.1:7403\n  \
         meridian health --endpoints https://10.0.0.1:7400 --ca ca.pem\n\n\

@@ -36,6 +36,12 @@ pub const ACTIONS_STATE_VERSION: u32 = 8;
 /// The first [`STATE`] in which each list has pins, also without a source and for many ids.
 pub const LIST_PINS_STATE_VERSION: u32 = 9;
 
+/// The state version from which a key can be without history.
+pub const NO_HISTORY_STATE_VERSION: u32 = 7;
+
+/// The state version from which a job's key can be without history on a server, and an admin can extend a token that its holder cannot.
+pub const CREDENTIALS_STATE_VERSION: u32 = 9;
+
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.
 pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;

@@ -39,6 +39,7 @@ fn history() -> Vec<Command> {
             targets: None,
             kind: meridian_model::KeyKind::Service,
             no_history: false,
+            on_server: false,
             valid_for_ms: Some(86_400_000),
         },
         Mutation::RotateKey {
@@ -61,6 +62,7 @@ fn history() -> Vec<Command> {
             narrowing: Default::default(),
             valid_for_ms: Some(10_000),
             ends_by_ms: None,
+            is_extendable: false,
         },
         Mutation::Publish {
             environment,

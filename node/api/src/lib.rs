@@ -7,9 +7,11 @@
 
 #![forbid(unsafe_code)]
 
+pub mod outbound;
 pub mod output_queue;
 pub mod provider;
 pub mod released_texts;
 pub mod rollouts;
 pub mod secret;
+pub mod vendor_secret;
 pub mod views;

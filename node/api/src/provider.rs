@@ -7,10 +7,12 @@ use std::time::Duration;
 
 use base64::prelude::{BASE64_URL_SAFE_NO_PAD, Engine as _};
 use reqwest::header::{ACCEPT, CONTENT_TYPE};
-use reqwest::{Client, RequestBuilder, Url, redirect};
+use reqwest::{Client, RequestBuilder, Url};
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest as _, Sha256};
+
+use crate::outbound;
 
 pub mod code_flow;
 
@@ -118,10 +120,8 @@ impl Provider {
     /// Reads the system's certificates, which blocks for milliseconds.
     pub fn new(url: &str) -> Result<Self, ProviderError> {
         let is_local = is_local(&safe_url(url).map_err(|why| ProviderError::unusable(url, why))?);
-        let builder = Client::builder().redirect(redirect::Policy::none()).timeout(TIMEOUT);
-        let builder = builder.user_agent(concat!("meridian/", env!("CARGO_PKG_VERSION")));
-        let http = if is_local { builder.no_proxy() } else { builder }.build();
-        let http = http.map_err(|error| ProviderError::unusable(url, root_cause(&error)))?;
+        let http = outbound::builder().timeout(TIMEOUT).build();
+        let http = http.map_err(|error| ProviderError::unusable(url, outbound::cause(error)))?;
         Ok(Self { url: url.to_owned(), http, is_local })
     }
 
@@ -184,7 +184,7 @@ async fn send<T: DeserializeOwned>(url: &str, request: RequestBuilder) -> Result
         error: String,
         error_description: Option<String>,
     }
-    let failed = |error: reqwest::Error| ProviderError::unusable(url, root_cause(&error));
+    let failed = |error: reqwest::Error| ProviderError::unusable(url, outbound::cause(error));
     let mut response = request.header(ACCEPT, "application/json").send().await.map_err(failed)?;
     let mut body = Vec::new();
     while let Some(chunk) = response.chunk().await.map_err(failed)? {
@@ -205,10 +205,6 @@ async fn send<T: DeserializeOwned>(url: &str, request: RequestBuilder) -> Result
         Ok(Refusal { error, error_description }) if status.is_client_error() => {
             ProviderError::refused(error, error_description)
         }
-        _ => ProviderError::unusable(url, format!("the status is {status}")),
+        _ => ProviderError::unusable(url, format!("the status is {status}{}", outbound::via(response.url()))),
     })
-}
-
-pub fn root_cause(error: &dyn std::error::Error) -> String {
-    error.source().map_or_else(|| error.to_string(), root_cause)
 }

@@ -2,22 +2,19 @@
 //!
 //! A permanent mismatch is recorded in a [`HandshakeFailure`]. It can appear after the connection is open,
 //! because a node reports a missing client certificate in its first record after the handshake.
-//!
-//! Without a scheme the client tries TLS first. It sends no request in plaintext until the node has responded
-//! in plaintext.
 
 use std::io;
 use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
-use std::sync::{Arc, Mutex, Once};
+use std::sync::{Arc, Mutex};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
 use meridian_link::Meter;
+use rustls::ClientConfig;
 use rustls::pki_types::ServerName;
-use rustls::{ClientConfig, InvalidMessage};
-use tokio::io::{AsyncRead, AsyncReadExt as _, AsyncWrite, AsyncWriteExt as _, ReadBuf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 #[cfg(not(any(test, feature = "simulation")))]
 use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
@@ -33,9 +30,6 @@ use crate::handshake_error::HandshakeFailure;
 use crate::sync::lock;
 use crate::timeouts::CONNECT_TIMEOUT;
 use crate::tls::{self, Ready, Trust};
-
-/// The HTTP/2 client preface and an empty SETTINGS frame.
-const HTTP2_PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n\0\0\0\x04\0\0\0\0\0";
 
 /// HTTP/2 keepalive. The client closes a connection that stays silent after a ping, and moves its calls.
 /// Any byte ends a silence, because the answer may wait behind a document.
@@ -85,12 +79,7 @@ pub(crate) struct Target {
 #[derive(Clone)]
 enum Security {
     Plaintext,
-    Tls {
-        config: Arc<ClientConfig>,
-        name: ServerName<'static>,
-    },
-    /// TLS, or plaintext with a node that does not speak it.
-    Unspecified,
+    Tls { config: Arc<ClientConfig>, name: ServerName<'static> },
 }
 
 impl Dialer {
@@ -99,7 +88,11 @@ impl Dialer {
         let security = match (endpoint.scheme().or(self.scheme), &self.tls) {
             (Scheme::Http, _) => Security::Plaintext,
             (Scheme::Unspecified, _) if is_local => Security::Plaintext,
-            (Scheme::Unspecified, _) => Security::Unspecified,
+            (Scheme::Unspecified, _) => {
+                let name = tls::server_name(endpoint.host())
+                    .map_err(|error| format!("{error}; write http:// before the address for plaintext"))?;
+                Security::Tls { config: tls::system_config(), name }
+            }
             (Scheme::Https, None) => return Err("this client was made without TLS".to_owned()),
             (Scheme::Https, Some(ready)) => {
                 let name = match &ready.server_name {
@@ -126,13 +119,12 @@ impl Target {
         }
     }
 
-    /// The scheme for requests. Valid after the first connection.
+    /// The scheme for requests.
     pub(crate) fn scheme(&self) -> Scheme {
         if matches!(self.security, Security::Plaintext) { Scheme::Http } else { Scheme::Https }
     }
 
-    /// Connects, and records a permanent mismatch in `handshake`. Later connections of this target keep the
-    /// first one's choice of TLS or plaintext.
+    /// Connects, and records a permanent mismatch in `handshake`.
     pub(crate) async fn dial(&mut self, handshake: HandshakeFailure) -> io::Result<Stream> {
         let meter = Meter::default();
         let mut is_distrusted = Arc::default();
@@ -157,30 +149,9 @@ impl Target {
         let (config, name) = match &self.security {
             Security::Plaintext => return Ok(Box::new(meter.attach(socket))),
             Security::Tls { config, name } => (config.clone(), name.clone()),
-            Security::Unspecified => {
-                let address = socket.peer_addr()?.ip();
-                // Docker's host names are not always valid server names.
-                let name = tls::server_name(self.endpoint.host()).unwrap_or_else(|_| address.into());
-                (tls::system_config(), name)
-            }
         };
-        match self
-            .step(TlsConnector::from(config.clone()).connect(name.clone(), meter.attach(socket)))
-            .await?
-        {
-            Ok(stream) => {
-                self.security = Security::Tls { config, name };
-                Ok(Box::new(stream))
-            }
-            Err(error)
-                if matches!(self.security, Security::Unspecified) && self.is_plaintext(&error).await =>
-            {
-                warn_of_plaintext(&self.endpoint);
-                self.security = Security::Plaintext;
-                Ok(Box::new(meter.attach(self.socket().await?)))
-            }
-            Err(error) => Err(handshake.record(error)),
-        }
+        let stream = self.step(TlsConnector::from(config).connect(name, meter.attach(socket))).await?;
+        Ok(Box::new(stream.map_err(|error| handshake.record(error))?))
     }
 
     /// Runs one step within its timeout, and measures it.
@@ -200,38 +171,6 @@ impl Target {
         socket.set_nodelay(true)?;
         Ok(socket)
     }
-
-    /// Whether the node with which a TLS handshake failed speaks plaintext.
-    async fn is_plaintext(&mut self, error: &io::Error) -> bool {
-        match error.get_ref().and_then(|inner| inner.downcast_ref()) {
-            Some(rustls::Error::InvalidMessage(InvalidMessage::InvalidContentType)) => true,
-            // The node speaks TLS, for example with an untrusted certificate.
-            Some(_) => false,
-            // The node closed the connection. An overloaded TLS node does that too.
-            None => self.answers_preface().await.unwrap_or(false),
-        }
-    }
-
-    /// Probes for plaintext HTTP/2, without sending a credential.
-    async fn answers_preface(&mut self) -> io::Result<bool> {
-        let mut socket = self.socket().await?;
-        socket.write_all(HTTP2_PREFACE).await?;
-        let mut frame = [0; 9];
-        self.step(socket.read_exact(&mut frame)).await??;
-        const SETTINGS: u8 = 4;
-        Ok(frame[3] == SETTINGS)
-    }
-}
-
-/// Warns once per process, because the nodes of a cluster share their setup.
-fn warn_of_plaintext(endpoint: &Endpoint) {
-    static WARNED: Once = Once::new();
-    WARNED.call_once(|| {
-        tracing::warn!(
-            "{endpoint} does not speak TLS: tokens, keys and documents cross the network in the clear. If that is meant, write \
-             http:// before the address"
-        );
-    });
 }
 
 /// A connection that inspects the node's first bytes for a protocol mismatch.
@@ -343,20 +282,21 @@ mod tests {
     #![allow(clippy::unwrap_used)]
     use rustls::ServerConfig;
     use rustls::pki_types::PrivateKeyDer;
-    use tokio::io::{AsyncBufReadExt as _, BufReader};
+    use tokio::io::{AsyncBufReadExt as _, AsyncWriteExt as _, BufReader};
     use tokio::sync::mpsc;
     use tokio_rustls::TlsAcceptor;
 
     use super::*;
     use crate::cluster::network::listen;
 
+    /// An empty SETTINGS frame of HTTP/2.
+    const SETTINGS: &[u8] = b"\0\0\0\x04\0\0\0\0\0";
+
     /// A node's reaction to the first bytes of a client.
     #[derive(Clone, Copy, PartialEq)]
     enum Node {
         /// Sends its settings to each client that connects, as HTTP/2 servers do.
         Plaintext,
-        /// Hangs up on what is not HTTP/2.
-        Strict,
         /// Speaks TLS, with a certificate of its own making.
         Tls,
         HangsUp,
@@ -380,21 +320,20 @@ mod tests {
             loop {
                 let mut socket = BufReader::new(listener.recv().await.unwrap());
                 if node == Node::Plaintext {
-                    socket.write_all(&HTTP2_PREFACE[24..]).await.unwrap();
+                    socket.write_all(SETTINGS).await.unwrap();
                 }
                 let first = socket.fill_buf().await.unwrap().to_vec();
                 heard.send(first.clone()).unwrap();
                 match node {
                     Node::Tls => drop(acceptor.accept(socket).await),
-                    Node::Strict if first.starts_with(b"PRI") => {
-                        socket.write_all(&HTTP2_PREFACE[24..]).await.unwrap()
-                    }
                     Node::Silent => open.push(socket),
-                    Node::Plaintext | Node::Strict | Node::HangsUp => {}
+                    Node::Plaintext | Node::HangsUp => {}
                 }
             }
         });
-        let mut target = Target::new(Some(address), address.into(), Security::Unspecified);
+        let dialer = Dialer { keepalive: Keepalive::default(), tls: None, scheme: Scheme::Unspecified };
+        let remote = dialer.target(&"node.test:7400".parse().unwrap(), None).unwrap();
+        let mut target = Target { address: Some(address), ..remote };
         let opened = target.dial(HandshakeFailure::default()).await.map(|_| target.scheme());
         serving.abort();
         let mut connections = Vec::new();
@@ -405,11 +344,12 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn dial_plaintext_node_falls_back() {
-        for node in [Node::Plaintext, Node::Strict] {
+    async fn dial_without_a_scheme_never_falls_back_to_plaintext() {
+        for node in [Node::Plaintext, Node::HangsUp] {
             let (opened, heard) = dial(node).await;
-            assert!(matches!(opened, Ok(Scheme::Http)), "{:?}", opened.err());
-            assert!(heard[0].starts_with(&[0x16, 0x03]), "TLS first");
+            let why = opened.err().unwrap();
+            assert!(node == Node::HangsUp || why.contains("write http://"), "{why}");
+            assert!(heard.len() == 1 && heard[0].starts_with(&[0x16, 0x03]), "only TLS");
         }
     }
 
@@ -419,13 +359,6 @@ mod tests {
         let why = opened.err().unwrap();
         assert!(why.contains("authority that is not trusted"), "{why}");
         assert_eq!(heard.len(), 1);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn dial_closing_node_sends_no_request() {
-        let (opened, heard) = dial(Node::HangsUp).await;
-        assert!(opened.is_err());
-        assert_eq!(heard[1..], [HTTP2_PREFACE]);
     }
 
     #[tokio::test(start_paused = true)]

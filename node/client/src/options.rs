@@ -5,7 +5,6 @@ use std::time::Duration;
 use crate::dial::{Dialer, Keepalive};
 use crate::endpoint::MAX_REGION_BYTES;
 use crate::endpoint::Scheme;
-use crate::handshake_error::HandshakeFailure;
 use crate::{Endpoint, Error, Resolver, Secret, Tls};
 
 /// How to reach a cluster. Start from [`Options::new`] and change what differs.
@@ -31,8 +30,8 @@ pub struct Options {
     /// `https://` endpoints always use TLS. `http://` endpoints never do, and get the token in the clear.
     ///
     /// Endpoints without a scheme and leader hints use TLS if this is set or any endpoint has `https://`.
-    /// They use plaintext if all endpoints have `http://` or the node is local. Otherwise the client tries
-    /// TLS, and falls back to plaintext with a warning. An attacker on the network can force that fallback.
+    /// They use plaintext if all endpoints have `http://` or the node is local. Otherwise they use TLS
+    /// with the system's certificates.
     pub tls: Option<Tls>,
     /// Detects dead connections.
     pub keepalive: Keepalive,
@@ -49,36 +48,15 @@ impl Options {
     /// The longest deadline: one day.
     pub const MAX_DEADLINE: Duration = Duration::from_secs(24 * 60 * 60);
 
-    /// Whether the client uses only TLS with this endpoint, which need not be a configured one.
+    /// Whether the client uses TLS with this endpoint, which need not be a configured one.
     pub fn speaks_tls(&self, endpoint: &Endpoint) -> bool {
-        endpoint.scheme().or(self.scheme()) == Scheme::Https
+        let by_place = if endpoint.is_local() { Scheme::Http } else { Scheme::Https };
+        endpoint.scheme().or(self.scheme()).or(by_place) == Scheme::Https
     }
 
     /// Adds the scheme that these options imply, if they imply one and the endpoint has none.
     pub fn with_scheme(&self, endpoint: Endpoint) -> Endpoint {
         endpoint.with(self.scheme())
-    }
-
-    /// Adds the scheme that the node speaks, for callers that open their own connections. Connects if the
-    /// options imply none, without sending a credential.
-    pub async fn find_scheme(&self, endpoint: Endpoint) -> Result<Endpoint, Error> {
-        let endpoint = self.with_scheme(endpoint);
-        if endpoint.scheme() != Scheme::Unspecified {
-            return Ok(endpoint);
-        }
-        let handshake = HandshakeFailure::default();
-        let target = self.dialer()?.target(&endpoint, endpoint.address());
-        let mut target = target.map_err(|message| Error::Handshake { message })?;
-        match target.dial(handshake.clone()).await {
-            Ok(_) => Ok(endpoint.with(target.scheme())),
-            Err(error) => {
-                let message = format!("{endpoint}: {error}");
-                Err(match handshake.why() {
-                    Some(_) => Error::Handshake { message },
-                    None => Error::Unavailable { message },
-                })
-            }
-        }
     }
 
     /// The scheme for endpoints that have none.

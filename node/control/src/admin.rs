@@ -189,9 +189,10 @@ calls! {
     list_projects(ListProjectsRequest) -> ListProjectsResponse: projects::list_projects(&caller);
     create_environment(CreateEnvironmentRequest) -> CreateEnvironmentResponse:
         projects::create_environment(&caller, asked).await;
-    create_key(CreateKeyRequest) -> CreateKeyResponse: keys::create_key(&caller, asked, None, keys::KeyOptions::default()).await;
+    create_key(CreateKeyRequest) -> CreateKeyResponse:
+        keys::create_key(&caller, asked, keys::KeyOptions::default()).await.map(|issued| CreateKeyResponse { key: issued.key });
     create_bound_key(CreateBoundKeyRequest) -> CreateBoundKeyResponse:
-        targets::create_bound_key(&caller, asked, keys::KeyOptions::default()).await;
+        targets::create_bound_key(&caller, asked).await;
     get_payload(GetPayloadRequest) -> meridian_proto::config::GetConfigResponse:
         targets::get_payload(&caller, asked).await;
     list_keys(ListKeysRequest) -> ListKeysResponse: keys::list_keys(&caller, &asked);

@@ -39,6 +39,12 @@ pub struct Validity {
     pub expires: Option<Duration>,
 }
 
+/// The lifetime of a rotation's new key or token. `never` is zero, as in the API.
+pub(crate) fn rotated_lifetime(flag: clap::Arg) -> clap::Arg {
+    let parse = |text: &str| if text == "never" { Ok(Duration::ZERO) } else { up_to_ten_years(text) };
+    flag.help("Lifetime, e.g. 90d, 10w, or never [default: that of the old one]").value_parser(parse)
+}
+
 impl Validity {
     pub(crate) fn valid_for_ms(self) -> Option<u64> {
         self.expires.map(millis)

@@ -86,6 +86,10 @@ impl Global {
     pub(crate) fn names_endpoints(&self) -> bool {
         self.sources.endpoints != Some(ValueSource::DefaultValue) && !self.endpoints.is_empty()
     }
+
+    pub fn has_endpoints_from_environment(&self) -> bool {
+        self.sources.endpoints == Some(ValueSource::EnvVariable)
+    }
 }
 
 // Where values come from. It adds no flag. A doc comment would become the help of the binary.

@@ -8,6 +8,7 @@
 //! locked out. Other tokens have a role in some projects or in the whole cluster ([`Operator`]).
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
@@ -42,6 +43,8 @@ pub struct Auth {
     last_use: LastUse,
     /// An agent knows only some keys, so it cannot tell whether the cluster knows another.
     is_agent: bool,
+    /// The cluster has refused the agent's own key, so the agent no longer hears which public keys are revoked.
+    is_refused_upstream: AtomicBool,
     hides_names: bool,
 }
 
@@ -80,6 +83,10 @@ pub enum DeniedError {
     NotTheAgentsKey,
     #[error("this is a public key, which can only have flags evaluated")]
     OnlyEvaluates,
+    #[error(
+        "the cluster refuses this agent's own key, so the agent cannot tell whether a public key is still valid"
+    )]
+    AgentRefused,
     #[error(transparent)]
     Permission(#[from] PermissionError),
 }
@@ -93,7 +100,9 @@ impl DeniedError {
     pub fn reason(&self) -> Reason {
         match self {
             Self::Unknown | Self::Expired => Reason::Unknown,
-            Self::OtherEnvironment | Self::NotTheAgentsKey | Self::OnlyEvaluates => Reason::Scope,
+            Self::OtherEnvironment | Self::NotTheAgentsKey | Self::OnlyEvaluates | Self::AgentRefused => {
+                Reason::Scope
+            }
             Self::Permission(lack) => lack.reason(),
         }
     }
@@ -116,6 +125,7 @@ impl Auth {
             denials,
             last_use,
             is_agent: false,
+            is_refused_upstream: AtomicBool::new(false),
             hides_names: false,
         }
     }
@@ -142,6 +152,14 @@ impl Auth {
         self.is_agent
     }
 
+    pub fn is_refused_upstream(&self) -> bool {
+        self.is_refused_upstream.load(Relaxed)
+    }
+
+    pub fn set_refused_upstream(&self, is_refused: bool) {
+        self.is_refused_upstream.store(is_refused, Relaxed);
+    }
+
     /// Looks up a key or token that a client presents, and records its use. `None` for a public key.
     pub fn authenticate(&self, credential: &str) -> Option<Credential> {
         let hash = KeyHash::of(credential);
@@ -161,6 +179,9 @@ impl Auth {
     pub(crate) fn evaluator(&self, secret: &str) -> Option<(Holder, EnvironmentRef)> {
         let view = self.catalog.view();
         let key = view.directory.key(&KeyHash::of(secret))?;
+        if key.kind == KeyKind::Public && self.is_refused_upstream() {
+            return None;
+        }
         let holder = Holder::of(key);
         self.record_use(holder.claimant(&key.environment));
         Some((holder, key.environment.clone()))
@@ -179,7 +200,7 @@ impl Auth {
         if directory.has_expired(&hash) {
             DeniedError::Expired
         } else if directory.key(&hash).is_some_and(|key| key.kind == KeyKind::Public) {
-            DeniedError::OnlyEvaluates
+            if self.is_refused_upstream() { DeniedError::AgentRefused } else { DeniedError::OnlyEvaluates }
         } else if self.is_agent {
             DeniedError::NotTheAgentsKey
         } else {

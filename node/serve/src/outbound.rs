@@ -2,19 +2,18 @@
 
 use std::time::Duration;
 
-use reqwest::redirect::Policy;
+use meridian_api::outbound;
 use reqwest::{Client, Url};
 
 #[derive(Debug, thiserror::Error)]
 #[error("an https address needs the system's certificates: install the package ca-certificates")]
 pub struct ClientError(#[from] reqwest::Error);
 
-/// Follows no redirect, because credentials must reach only `urls`.
 pub(crate) fn client<'a>(
     urls: impl IntoIterator<Item = &'a str>,
     timeout: Duration,
 ) -> Result<Client, ClientError> {
-    let builder = || Client::builder().redirect(Policy::none()).timeout(timeout);
+    let builder = || outbound::builder().timeout(timeout);
     let is_plain = |url| Url::parse(url).is_ok_and(|url| url.scheme() == "http");
     match builder().build() {
         // A minimal system has no certificates, and plain HTTP needs none.

@@ -74,9 +74,10 @@ impl Args {
             return Err(ConfigError::source("MERIDIAN_ENDPOINTS", problem));
         }
         if let Some(region) = &self.region
+            && options.endpoints.iter().any(|endpoint| endpoint.region().is_some())
             && options.endpoints.iter().all(|endpoint| endpoint.region() != Some(region))
         {
-            tracing::warn!(region, "no endpoint has this region: write them as REGION=https://HOST:PORT");
+            tracing::warn!(region, "no endpoint has this region: check its spelling");
         }
         options.region = Some(config.region.to_string()).filter(|region| region != UNNAMED_REGION);
         Ok(connection)

@@ -19,6 +19,8 @@ use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
 use tonic_health::pb::health_client::HealthClient;
 
+const LOCAL_ADMIN: &str = "127.0.0.1:7403";
+
 #[derive(Debug, clap::Args)]
 pub struct Args {
     /// The question to ask
@@ -49,6 +51,12 @@ pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, an
             Check::Ready => ("ready", "readyz", ""),
             Check::Fresh => ("fresh", "healthz", config_service_server::SERVICE_NAME),
         };
+        // Beside an agent, MERIDIAN_ENDPOINTS names the agent's upstream.
+        let admin = if admin.is_none() && global.has_endpoints_from_environment() {
+            Some(LOCAL_ADMIN.parse().map_err(|error| anyhow!("{error}"))?)
+        } else {
+            admin
+        };
         let (node, probe): (_, BoxFuture<'_, _>) = match &admin {
             Some(address) => (address.to_string(), Box::pin(ask_admin(address, path))),
             None => {
@@ -70,8 +78,8 @@ pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, an
 
 /// Accepts any certificate, as a kubelet does, because a restart does not mend an expired one.
 async fn ask_admin(address: &Address, path: &str) -> anyhow::Result<()> {
-    let client = reqwest::Client::builder().no_proxy().redirect(reqwest::redirect::Policy::none());
-    let client = client.tls_danger_accept_invalid_certs(true).build()?;
+    let client =
+        meridian_api::outbound::builder().no_proxy().tls_danger_accept_invalid_certs(true).build()?;
     let get = |scheme| client.get(format!("{scheme}://{address}/{path}")).send();
     let mut response = match get("https").await {
         Ok(response) => response,
@@ -107,7 +115,7 @@ async fn ask_grpc(options: Options, service: &str) -> anyhow::Result<()> {
 
 /// Bypasses the client, because it would fail over to another node.
 async fn connect(options: Options) -> anyhow::Result<Channel> {
-    let node = options.find_scheme(options.endpoints[0].clone()).await?;
+    let node = options.endpoints[0].clone();
     let endpoint = Endpoint::from_shared(format!("http://{}", node.authority()))?;
     if !options.speaks_tls(&node) {
         return Ok(endpoint.connect().await?);

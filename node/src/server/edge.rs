@@ -122,6 +122,7 @@ pub(super) async fn run_with(
         );
     }
     let public = (listeners.grpc, listeners.http, listeners.sdk_grpc);
+    access.auth.set_refused_upstream(sync.was_refused());
     frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;
     frontend.push_metrics(&config, metrics, &tasks)?;
     if let Some(reloader) = reloader {
@@ -130,7 +131,7 @@ pub(super) async fn run_with(
         let loading = connection.keep_loaded(client, move |reloaded| note_reloaded(&reloaded, &new_token));
         tasks.spawn("credentials", Policy::Dispensable, unless_stopping(stopping.clone(), loading.map(Err)));
     }
-    tasks.spawn("follower", Policy::Essential, sync.run(access.adoption.clients.clone(), stopping.clone()));
+    tasks.spawn("follower", Policy::Essential, sync.run(access.clone(), stopping.clone()));
     let awaited = replica.clone();
     let proving = async move { replica.keep_proving().await };
     let proving = unless_stopping::<std::convert::Infallible>(stopping.clone(), proving.map(Ok));

@@ -1,6 +1,8 @@
 //! Keeps the copy of an edge or an agent up to date from one upstream. The client library replaces a lost or stale one.
 
 use std::convert::Infallible;
+use std::fs;
+use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,8 +11,8 @@ use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
-use meridian_serve::adoption::Clients;
 use meridian_serve::config::Config;
+use meridian_serve::reads::access::Access;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::gauge::Gauge;
 use prometheus_client::registry::{Registry, Unit};
@@ -75,6 +77,8 @@ pub(crate) struct UpstreamSync {
     /// The version that an agent has logged last.
     logged_version: Option<Version>,
     logged_refusal: bool,
+    /// Only for an agent: a file that exists while the cluster refuses its key, so that a restart does not forget that.
+    refusal_file: Option<PathBuf>,
 }
 
 pub(crate) async fn open(
@@ -104,6 +108,7 @@ pub(crate) async fn open(
         logged_behind: false,
         logged_version: None,
         logged_refusal: false,
+        refusal_file: matches!(follower, Follower::Agent { .. }).then(|| data_dir.join("refused")),
     };
     Ok((replica, sync))
 }
@@ -127,15 +132,28 @@ fn ask(prover: FreshnessProver) -> ProofSource {
 impl UpstreamSync {
     pub(crate) async fn run(
         mut self,
-        clients: Arc<Clients>,
+        access: Arc<Access>,
         stopping: CancellationToken,
     ) -> Result<(), Infallible> {
         self.note_version();
-        while stopping.run_until_cancelled(self.step(&clients)).await.is_some() {}
+        while stopping.run_until_cancelled(self.step(&access)).await.is_some() {}
         Ok(())
     }
 
-    async fn step(&mut self, clients: &Clients) {
+    /// Whether the cluster had refused the key when the agent last ran.
+    pub(crate) fn was_refused(&self) -> bool {
+        self.refusal_file.as_ref().is_some_and(|file| file.exists())
+    }
+
+    fn set_refused(&self, access: &Access, is_refused: bool) {
+        let Some(file) = &self.refusal_file else { return };
+        access.auth.set_refused_upstream(is_refused);
+        // Only a restart depends on the file.
+        let _ = if is_refused { fs::write(file, "") } else { fs::remove_file(file) };
+    }
+
+    async fn step(&mut self, access: &Access) {
+        let clients = &access.adoption.clients;
         self.upstream.holds(self.replica.catalog().view().revision);
         let news = tokio::select! {
             news = self.upstream.next(|| self.receiver.begin()) => news,
@@ -156,6 +174,10 @@ impl UpstreamSync {
                     Ok(Taken::Part) => {}
                     Ok(Taken::Shown(_)) => {
                         clients.set_ignores_upstream(false);
+                        // The state that has arrived no longer has the revoked keys.
+                        if access.auth.is_refused_upstream() {
+                            self.set_refused(access, false);
+                        }
                         self.invalid_state_backoff = MIN_INVALID_STATE_BACKOFF;
                         self.note_version();
                     }
@@ -174,7 +196,10 @@ impl UpstreamSync {
             Ok(UpstreamEvent::Disconnected { endpoint, why, .. }) => {
                 self.note_lost(&format!("{endpoint}: {why}"))
             }
-            Err(refused @ Error::PermissionDenied { .. }) => self.note_refused(&refused.to_string()),
+            Err(refused @ Error::PermissionDenied { .. }) => {
+                self.set_refused(access, true);
+                self.note_refused(&refused.to_string());
+            }
             Err(error) => self.note_lost(&error.to_string()),
         }
     }

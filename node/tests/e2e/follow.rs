@@ -1,6 +1,7 @@
 //! `meridian follow`.
 
 use std::fs;
+use std::path::PathBuf;
 
 use meridian_model::KeyHash;
 use rustix::process::Signal;
@@ -31,7 +32,11 @@ fn start(at: &Fixture, options: &[&str]) -> Process {
         "--endpoints",
         at.cluster.solo(),
     ];
-    Process::start([&line, options, &["--output", "json"]].concat())
+    let state_home = at.path("home");
+    Process::start_with(
+        &[("XDG_STATE_HOME", state_home.to_str().unwrap())],
+        [&line, options, &["--output", "json"]].concat(),
+    )
 }
 
 fn publish_now(at: &Fixture, document: &str) {
@@ -41,8 +46,14 @@ fn publish_now(at: &Fixture, document: &str) {
 /// A command that records its file in `seen`, waits while `hold` exists, and fails on a 9.
 const HELD: &str = r#"cd "$(dirname {})"; ! grep -q 9 {}; s=$?; cat {} >> seen; while [ -e hold ]; do sleep 0.05; done; exit $s"#;
 
+/// `FILE.previous` and its like stand for the copies in the state directory.
+fn path(at: &Fixture, name: &str) -> PathBuf {
+    let Some(copy) = name.strip_prefix(&format!("{FILE}.")) else { return at.path(name) };
+    fs::read_dir(at.path("home/meridian/follow")).unwrap().next().unwrap().unwrap().path().join(copy)
+}
+
 fn read(at: &Fixture, name: &str) -> String {
-    fs::read_to_string(at.path(name)).unwrap_or_default()
+    fs::read_to_string(path(at, name)).unwrap_or_default()
 }
 
 #[test]
@@ -101,7 +112,7 @@ fn follow_that_fails_with_old_file_or_operator_token_reverts_nothing() {
 #[test]
 fn follow_failed_write_holds_rollout_until_it_succeeds() {
     let (at, mut follow) = following("unwritable", &[]);
-    let obstacle = at.path(&format!("{FILE}.previous"));
+    let obstacle = path(&at, &format!("{FILE}.previous"));
     fs::create_dir(&obstacle).unwrap();
     at.cluster.publish(&at.environment, "json", "[2]", &[]).ok();
     let status = || at.run("rollout status ENV").ok();
@@ -236,19 +247,18 @@ fn follow_keeps_what_a_reload_leaves_and_does_not_count() {
 }
 
 #[test]
-fn follow_with_a_state_directory_leaves_nothing_beside_the_file() {
+fn follow_leaves_nothing_beside_the_file() {
     let (at, mut follow) = following("stateful", &[]);
-    follow.wait_says("add --state-dir DIR");
     publish_now(&at, "[2]");
     assert_eq!(follow.json_line()["result"], "applied");
     assert!(follow.stop(SOON).success());
     let beside =
         || fs::read_dir(at.path("")).unwrap().filter(|it| it.as_ref().unwrap().path().is_file()).count();
-    assert_eq!(beside(), 3);
+    assert_eq!(beside(), 1);
 
     let refused = start(&at, &["--state-dir", at.path(FILE).join("state").to_str().unwrap()]).finish();
     assert!(refused.0 == 1 && refused.1.contains("cannot use the state directory"), "{refused:?}");
-    assert_eq!((read(&at, FILE), beside()), ("[2]".to_owned(), 3));
+    assert_eq!((read(&at, FILE), beside()), ("[2]".to_owned(), 1));
 
     let check = r#"grep -v 8 {} || { echo "error: 8 is too many"; echo test failed; false; }"#;
     let state = at.path("state");
@@ -265,7 +275,27 @@ fn follow_with_a_state_directory_leaves_nothing_beside_the_file() {
         assert_eq!((read(&at, FILE), beside()), ("[3]".to_owned(), 1));
     }
     follow.wait_says("the check says: test failed");
-    assert!(!follow.said().contains("--state-dir"), "{}", follow.said());
+    follow.kill();
+}
+
+#[test]
+fn follow_check_without_a_path_judges_the_installed_file() {
+    let at = Fixture::staged("installed", "json", "[9]");
+    let (file, loaded) = (at.path(FILE), at.path("loaded"));
+    let check = format!("! grep 9 {}", file.display());
+    let reload = format!("cat {} >> {}", file.display(), loaded.display());
+    let mut follow = start(&at, &["--check", &check, "--reload", &reload]);
+    assert_eq!(follow.json_line()["result"], "rejected");
+    assert!(!file.exists());
+    for (document, result, left) in
+        [("[1]", "applied", "[1]"), ("[99]", "rejected", "[1]"), ("[2]", "applied", "[2]")]
+    {
+        publish_now(&at, document);
+        let report =
+            std::iter::repeat_with(|| follow.json_line()).find(|report| report["version"] != 1).unwrap();
+        assert_eq!((&report["result"], read(&at, FILE).as_str()), (&json!(result), left), "{report}");
+    }
+    assert_eq!(read(&at, "loaded"), "[1][2]");
     follow.kill();
 }
 

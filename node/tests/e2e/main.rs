@@ -22,6 +22,7 @@ mod clock;
 mod collected;
 mod command_line;
 mod contexts;
+mod credentials;
 mod cross_region;
 mod deleting;
 mod descriptions;

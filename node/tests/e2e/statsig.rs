@@ -70,22 +70,3 @@ async fn statsig_imported_secret_works_until_revoked() {
     cluster.meridian(&["key", "revoke", keys["keys"][0]["id"].as_str().unwrap()]).ok();
     assert_eq!(next(&mut stream).await.unwrap_err().code(), Code::PermissionDenied);
 }
-
-#[test]
-fn import_of_client_key_warns_what_anyone_can_read() {
-    let cluster = shared();
-    let environment = cluster.environment("visitors");
-    let import = |secret: &str, more: &[&str]| {
-        cluster.meridian(&[&["key", "create", &environment, "--import", secret], more].concat())
-    };
-    assert_eq!(import("secret-of-the-visitors-server", &[]).stderr, "");
-    let whole = import("client-of-the-visitors-1", &[]).stderr;
-    assert!(whole.contains(&format!("all rules of {environment}")) && whole.contains("--target"), "{whole}");
-    let bound = import("client-of-the-visitors-2", &["--target", "web", "--job", "--no-history"]).stderr;
-    assert!(bound.contains("the rules of web") && !bound.contains("key revoke"), "{bound}");
-    let created = import("client-of-the-visitors-3", &["--output", "json"]).json();
-    assert_eq!(created["client_key"], true);
-    let id = created["id"].as_str().unwrap();
-    let rotated = cluster.meridian(&["key", "rotate", id, "--import", "client-of-the-visitors-4"]).stderr;
-    assert!(rotated.contains("every user"), "{rotated}");
-}

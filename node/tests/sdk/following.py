@@ -122,7 +122,7 @@ class Scene:
         for name, places in self.places.items():
             cluster.meridian("project", "create", name)
             cluster.meridian("env", "create", f"{name}/live")
-            cluster.meridian("key", "create", f"{name}/live", "--import", KEYS[name])
+            cluster.meridian("key", "create", f"{name}/live", "--server", "--import", KEYS[name])
             if name in PUBLIC_KEYS:
                 cluster.meridian("key", "create", f"{name}/live", "--public", "--import", PUBLIC_KEYS[name])
             places["node"] = Source(KEYS[name], node.grpc, node.http)

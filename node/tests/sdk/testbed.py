@@ -40,7 +40,7 @@ class Environment:
         if document_format == "unleash":
             # Unleash Edge takes only tokens of this form.
             self.secret = Source(f"*:production.{secrets.token_hex()}", node.grpc, node.http)
-            node.meridian("key", "create", name, "--import", self.secret.key)
+            node.meridian("key", "create", name, "--server", "--import", self.secret.key)
         else:
             self.secret = self.new_source()
 

@@ -168,6 +168,7 @@ pub(crate) fn command() -> Command {
         command.env_remove(name);
     }
     command.env("XDG_CONFIG_HOME", "/dev/null");
+    command.env("XDG_STATE_HOME", env!("CARGO_TARGET_TMPDIR")).env_remove("STATE_DIRECTORY");
     command.envs(runs_alone().then_some(NO_PAUSES));
     command
 }

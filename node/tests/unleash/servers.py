@@ -85,7 +85,7 @@ def connect(node):
     Path("unleash.key").write_text(tokens.backend)
     meridian(node, f"mirror add {SOURCE} --import-key")
     meridian(node, f"key create shop/flags --public --import {tokens.frontend}")
-    meridian(node, f"key create shop/flags --target default --import {tokens.of_project}")
+    meridian(node, f"key create shop/flags --server --import {tokens.of_project}")
     return tokens
 
 

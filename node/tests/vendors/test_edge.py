@@ -62,7 +62,7 @@ def test_edge_agrees_with_the_manual(isolated, binary, keep):
     node = keep(demo_node(binary))
     upstream = Source(KEYS["unleash"], http=node.http)
     node.meridian("env", "create", "demo/unleash")
-    node.meridian("key", "create", "demo/unleash", "--import", upstream.key)
+    node.meridian("key", "create", "demo/unleash", "--server", "--import", upstream.key)
     node.publish("demo/unleash", document("unleash", True), "unleash")
     edge = keep(proxy(upstream))
     sdk_follows(node, edge)

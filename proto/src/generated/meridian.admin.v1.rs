@@ -84,7 +84,7 @@ pub struct CreateKeyRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "2")]
     pub environment: ::prost::alloc::string::String,
-    /// 16 to 256 visible ASCII characters. An existing Statsig server secret is fine.
+    /// 16 to 256 visible ASCII characters. A vendor's secret gets at most the rights that it has there.
     #[prost(string, tag = "3")]
     pub secret: ::prost::alloc::string::String,
     #[prost(string, tag = "4")]
@@ -165,6 +165,7 @@ pub struct RotateKeyRequest {
     /// How long the old one stays valid; at most 90 days. A key that expires sooner still does.
     #[prost(uint64, tag = "3")]
     pub overlap_ms: u64,
+    /// Absent: the lifetime of the old one. 0: until it is revoked.
     #[prost(uint64, optional, tag = "4")]
     pub valid_for_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "5")]
@@ -313,6 +314,7 @@ pub struct RotateOperatorRequest {
     /// How long the old one stays valid; at most 90 days.
     #[prost(uint64, tag = "3")]
     pub overlap_ms: u64,
+    /// Absent: the lifetime of the old one. 0: until it is revoked.
     #[prost(uint64, optional, tag = "4")]
     pub valid_for_ms: ::core::option::Option<u64>,
     #[prost(string, tag = "5")]

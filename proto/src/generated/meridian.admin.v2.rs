@@ -1462,9 +1462,15 @@ pub struct IssueKeyRequest {
     pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(enumeration = "KeyKind", tag = "4")]
     pub kind: i32,
-    /// The key reads no release that has been replaced. A rotation keeps that. Revision 4, and state version 7.
+    /// With KEY_KIND_JOB: the key stands in a web page, and reads the rules. Revision 4, and state version 7.
     #[prost(bool, tag = "5")]
     pub no_history: bool,
+    /// The key also reads releases that have been replaced. A rotation keeps that. A leader of 0.6.0 assumes it.
+    #[prost(bool, tag = "6")]
+    pub history: bool,
+    /// Revision 5. Says that an imported token of Unleash is a backend token, which its form does not show.
+    #[prost(bool, tag = "7")]
+    pub server: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1473,6 +1479,11 @@ pub struct IssueKeyResponse {
     pub key: ::core::option::Option<super::v1::SdkKey>,
     #[prost(message, repeated, tag = "2")]
     pub warnings: ::prost::alloc::vec::Vec<super::v1::Finding>,
+    /// Revision 5. An imported secret can narrow what the request has asked for.
+    #[prost(enumeration = "KeyKind", tag = "3")]
+    pub kind: i32,
+    #[prost(string, repeated, tag = "4")]
+    pub targets: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1488,9 +1499,12 @@ pub struct ListKeyKindsResponse {
     /// By id. The keys of services are left out.
     #[prost(map = "string, enumeration(KeyKind)", tag = "1")]
     pub kinds: ::std::collections::HashMap<::prost::alloc::string::String, i32>,
-    /// The ids of the keys that were issued with `no_history`.
+    /// The ids of the keys that read no release that has been replaced.
     #[prost(string, repeated, tag = "2")]
     pub without_history: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Revision 5. The ids of the keys of jobs that count as standing in a web page.
+    #[prost(string, repeated, tag = "3")]
+    pub in_pages: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1506,6 +1520,10 @@ pub struct IssueTokenRequest {
     /// No rotation moves the end of the token. Needs `valid_for_ms`, unless the caller's own token has an end.
     #[prost(bool, tag = "7")]
     pub not_renewable: bool,
+    /// The holder can extend the token, and make tokens that outlast it. Without this and `not_renewable`, only an admin's
+    /// rotation extends a token that expires. A leader of 0.6.0 assumes it.
+    #[prost(bool, tag = "8")]
+    pub renewable: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -172,6 +172,9 @@ pub struct CreateKey {
     /// From state version 7 on.
     #[prost(bool, tag = "9")]
     pub no_history: bool,
+    /// From state version 9 on: a job's key without history that does not stand in a web page.
+    #[prost(bool, tag = "10")]
+    pub on_server: bool,
 }
 /// A new key with the same environment, label, targets and quota. The old one expires after the overlap.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -768,6 +771,9 @@ pub struct CreateOperator {
     /// From state version 4 on: the token keeps its end, which is this time at the latest.
     #[prost(uint64, optional, tag = "11")]
     pub ends_by_ms: ::core::option::Option<u64>,
+    /// From state version 9 on: a rotation with `moves_end` may extend the token.
+    #[prost(bool, tag = "12")]
+    pub is_extendable: bool,
 }
 /// See `model::credential::Narrowing`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -889,6 +895,9 @@ pub struct RotateOperator {
     pub overlap_ms: u64,
     #[prost(uint64, optional, tag = "5")]
     pub valid_for_ms: ::core::option::Option<u64>,
+    /// From state version 9 on: an admin rotates another operator's token.
+    #[prost(bool, tag = "6")]
+    pub moves_end: bool,
 }
 /// Makes an expired key or token valid again.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1358,6 +1367,9 @@ pub struct KeyRow {
     /// From state version 7 on: the ids of the keys before `replaces` in its line of rotations, newest first.
     #[prost(bytes = "bytes", repeated, tag = "11")]
     pub earlier: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// From state version 9 on: a job's key without history that does not stand in a web page.
+    #[prost(bool, tag = "12")]
+    pub on_server: bool,
 }
 /// An operator's token.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1386,6 +1398,9 @@ pub struct OperatorRow {
     /// From state version 4 on, for a token from a sign-in.
     #[prost(message, optional, tag = "12")]
     pub signed_in: ::core::option::Option<SignedIn>,
+    /// From state version 9 on: an admin's rotation moves `expires_at_ms` despite `keeps_end`.
+    #[prost(bool, tag = "13")]
+    pub is_extendable: bool,
 }
 /// See `model::issuer::SignedIn`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

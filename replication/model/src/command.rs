@@ -1,6 +1,8 @@
 //! Log commands. A decision depends only on the command and the state.
 
-use meridian_proto::formats::{HISTORY_STATE_VERSION, RESUME_STATE_VERSION};
+use meridian_proto::formats::{
+    CREDENTIALS_STATE_VERSION, HISTORY_STATE_VERSION, NO_HISTORY_STATE_VERSION, RESUME_STATE_VERSION,
+};
 
 use crate::credential::{KeyKind, Role, Targets};
 use crate::deletion::Owner;
@@ -79,6 +81,7 @@ pub enum Mutation {
         targets: Option<Targets>,
         kind: KeyKind,
         no_history: bool,
+        on_server: bool,
     },
     /// Replaces the key `id` with a new one that has the same environment, label, rights, kind and quota.
     RotateKey {
@@ -105,6 +108,7 @@ pub enum Mutation {
         /// If set, the token keeps its end, which is this time at the latest. It is the end of the creator's token, or
         /// `u64::MAX`. A retry may have another one.
         ends_by_ms: Option<u64>,
+        is_extendable: bool,
     },
     RevokeOperator {
         id: KeyId,
@@ -116,6 +120,8 @@ pub enum Mutation {
         prefix: String,
         overlap_ms: u64,
         valid_for_ms: Option<u64>,
+        /// An admin rotates another operator's token, which extends it if it is extendable.
+        moves_end: bool,
     },
     SetIssuer {
         name: Name,
@@ -306,8 +312,11 @@ impl Mutation {
 
     fn state_version_without_documents(&self) -> u32 {
         match self {
+            Self::CreateKey { on_server: true, .. }
+            | Self::CreateOperator { is_extendable: true, .. }
+            | Self::RotateOperator { moves_end: true, .. } => CREDENTIALS_STATE_VERSION,
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.stops_now => 7,
-            Self::CreateKey { no_history: true, .. } => 7,
+            Self::CreateKey { no_history: true, .. } => NO_HISTORY_STATE_VERSION,
             Self::Amend { amendment: Amendment::SetKeptReleases(_), .. } => HISTORY_STATE_VERSION,
             Self::StepRollout { step: Step::Lost(_), .. } => RESUME_STATE_VERSION,
             Self::Publish { settled: Some(_), .. } => 5,

@@ -28,6 +28,8 @@ pub struct SdkKey {
     pub kind: KeyKind,
     /// It reads no release that has been replaced. From state version 7 on.
     pub no_history: bool,
+    /// Keeps a job's key without history from counting as one in a web page. From state version 9 on.
+    pub on_server: bool,
     /// The key from whose rotation it came, from state version 5 on.
     pub replaces: Option<KeyId>,
     /// The keys before that one in its line of rotations, newest first. From state version 7 on.
@@ -65,6 +67,11 @@ impl SdkKey {
     /// The keys from whose rotations it came, newest first. They may be revoked.
     pub fn predecessors(&self) -> impl Iterator<Item = KeyId> {
         self.replaces.into_iter().chain(self.earlier.iter().copied())
+    }
+
+    /// Whether it reads rules although it stands in a web page, so that anyone may have it.
+    pub fn is_in_page(&self) -> bool {
+        self.kind == KeyKind::Job && self.no_history && !self.on_server
     }
 
     pub fn target_names(&self) -> &[String] {

@@ -211,6 +211,7 @@ impl State {
                 targets,
                 kind,
                 no_history,
+                on_server,
             } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms);
                 let key = SdkKey {
@@ -223,6 +224,7 @@ impl State {
                     targets,
                     kind,
                     no_history,
+                    on_server,
                     replaces: None,
                     earlier: Vec::new(),
                 };
@@ -241,6 +243,7 @@ impl State {
                 narrowing,
                 valid_for_ms,
                 ends_by_ms,
+                is_extendable,
             } => {
                 let expires_at_ms = expires_at(time_ms, valid_for_ms).into_iter().chain(ends_by_ms).min();
                 let created_at_ms = time_ms;
@@ -255,15 +258,18 @@ impl State {
                     expires_at_ms,
                     first_token: None,
                     keeps_end: ends_by_ms.is_some(),
+                    is_extendable,
                     signed_in: None,
                 };
                 self.create_operator(operator, changes)
             }
-            Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms } => self.rotate_operator(
-                id,
-                Successor { hash, prefix, overlap_ms, valid_for_ms, time_ms },
-                changes,
-            ),
+            Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms, moves_end } => self
+                .rotate_operator(
+                    id,
+                    Successor { hash, prefix, overlap_ms, valid_for_ms, time_ms },
+                    moves_end,
+                    changes,
+                ),
             Mutation::RevokeOperator { id } => self.revoke_operator(id, changes),
             Mutation::SetIssuer { name, issuer: Some(issuer) } => self.set_issuer(name, *issuer, changes),
             Mutation::SetIssuer { name, issuer: None } => self.remove_issuer(&name, changes),

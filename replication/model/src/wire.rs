@@ -187,7 +187,17 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         }),
         Mutation::Undelete { owner } => To::Undelete(deletions::owner_to_proto(owner)),
         Mutation::Purge { owner } => To::Purge(deletions::owner_to_proto(owner)),
-        Mutation::CreateKey { hash, prefix, label, valid_for_ms, targets, kind, no_history, .. } => {
+        Mutation::CreateKey {
+            hash,
+            prefix,
+            label,
+            valid_for_ms,
+            targets,
+            kind,
+            no_history,
+            on_server,
+            ..
+        } => {
             let key = pb::CreateKey {
                 project,
                 environment,
@@ -198,6 +208,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
                 targets: targets.iter().flat_map(Targets::names).cloned().collect(),
                 kind: *kind as u32,
                 no_history: *no_history,
+                on_server: *on_server,
             };
             if targets.is_some() { To::CreateBoundKey(key) } else { To::CreateKey(key) }
         }
@@ -218,8 +229,10 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
             narrowing,
             valid_for_ms,
             ends_by_ms,
+            is_extendable,
         } => To::CreateOperator(pb::CreateOperator {
             ends_by_ms: *ends_by_ms,
+            is_extendable: *is_extendable,
             hash: Bytes::copy_from_slice(&hash.0),
             prefix: prefix.clone(),
             name: name.clone(),
@@ -231,8 +244,9 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         Mutation::RevokeOperator { id } => {
             To::RevokeOperator(pb::RevokeOperator { id: Bytes::copy_from_slice(&id.0) })
         }
-        Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms } => {
+        Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms, moves_end } => {
             To::RotateOperator(pb::RotateOperator {
+                moves_end: *moves_end,
                 id: Bytes::copy_from_slice(&id.0),
                 hash: Bytes::copy_from_slice(&hash.0),
                 prefix: prefix.clone(),
@@ -369,6 +383,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
             targets: targets_from_proto(m.targets)?,
             kind: rollouts::nth(&KeyKind::ALL, m.kind, "kind")?,
             no_history: m.no_history,
+            on_server: m.on_server,
             valid_for_ms: m.valid_for_ms,
         },
         From::RotateKey(m) => Mutation::RotateKey {
@@ -381,6 +396,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         From::RevokeKey(m) => Mutation::RevokeKey { id: KeyId(array(&m.id, "id")?) },
         From::CreateOperator(m) => Mutation::CreateOperator {
             ends_by_ms: m.ends_by_ms,
+            is_extendable: m.is_extendable,
             role: role_from_proto(m.role())?,
             hash: KeyHash(array(&m.hash, "hash")?),
             prefix: m.prefix,
@@ -391,6 +407,7 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         },
         From::RevokeOperator(m) => Mutation::RevokeOperator { id: KeyId(array(&m.id, "id")?) },
         From::RotateOperator(m) => Mutation::RotateOperator {
+            moves_end: m.moves_end,
             id: KeyId(array(&m.id, "id")?),
             hash: KeyHash(array(&m.hash, "hash")?),
             prefix: m.prefix,

@@ -153,6 +153,7 @@ async fn chained_edges_match_member() {
         targets: None,
         kind: meridian_model::KeyKind::Service,
         no_history: false,
+        on_server: false,
         valid_for_ms: None,
     };
     let operator = Mutation::CreateOperator {
@@ -164,6 +165,7 @@ async fn chained_edges_match_member() {
         narrowing: Default::default(),
         valid_for_ms: None,
         ends_by_ms: None,
+        is_extendable: false,
     };
     let quota = Some(QuotaOverride { requests_per_1000_s: 7_000, burst: 9 });
     let rollback = Mutation::Rollback {
@@ -363,6 +365,7 @@ async fn secret_imported_with_other_targets_replaces_its_key_in_one_change() {
             targets: targets.clone(),
             kind: meridian_model::KeyKind::Service,
             no_history: false,
+            on_server: false,
         };
         catch_up(&mut sender, &mut receiver, member.apply(key).await).await;
         assert_eq!(edge.catalog().view().directory.key(&hash).unwrap().targets, targets);

@@ -193,6 +193,7 @@ mod tests {
                 narrowing: Default::default(),
                 valid_for_ms: Some(valid_days * DAY_MS),
                 ends_by_ms: None,
+                is_extendable: false,
             };
             let writes = [Mutation::Tick, token].map(|mutation| {
                 raft.client_write(EncodedCommand(wire::encode_command(&Command::by_cluster(

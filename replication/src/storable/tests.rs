@@ -63,6 +63,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     targets: None,
                     kind: meridian_model::KeyKind::Service,
                     no_history: false,
+                    on_server: false,
                     valid_for_ms,
                 },
                 2 => Mutation::RotateKey { id, hash, prefix, overlap_ms: 1, valid_for_ms },
@@ -75,6 +76,7 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
                     narrowing: Default::default(),
                     valid_for_ms,
                     ends_by_ms: None,
+                    is_extendable: false,
                 },
                 4 => Mutation::Rollback {
                     environment,

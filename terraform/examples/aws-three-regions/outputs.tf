@@ -33,3 +33,8 @@ output "operate" {
   description = "Lines to paste into bash on a voter, or in operator_networks."
   value       = module.us_east_1.operate
 }
+
+output "agents" {
+  description = "By region: the variables of an agent that runs there."
+  value       = module.global.agents
+}

@@ -23,7 +23,7 @@ resource "terraform_data" "shop" {
 }
 
 output "application" {
-  value      = { endpoints = module.cluster.endpoints, ca_pem = module.cluster.ca_pem, sdk_key = random_password.sdk_key.result }
+  value      = { agents = module.cluster.agents, ca_pem = module.cluster.ca_pem, sdk_key = random_password.sdk_key.result }
   sensitive  = true
   depends_on = [terraform_data.shop]
 }

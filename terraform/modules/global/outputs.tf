@@ -8,6 +8,19 @@ output "endpoints" {
 }
 
 output "agent_endpoints" {
-  description = "`MERIDIAN_ENDPOINTS` for agents: each region that has its own name. Null if none has one."
+  description = "Each region that has its own name, as `MERIDIAN_ENDPOINTS` takes them. Null if none has one. Agents take `agents`."
   value       = anytrue([for region in var.regions : region.own_name != null]) ? join(",", [for name, region in var.regions : "${name}=https://${region.own_name}:443" if region.own_name != null]) : null
+}
+
+output "agents" {
+  description = "By region: the variables of an agent that runs there, so that it gets a rollout in that region's stage."
+  value = {
+    for own in keys(var.regions) : own => {
+      MERIDIAN_REGION = own
+      MERIDIAN_ENDPOINTS = join(",", concat(
+        [var.regions[own].own_name == null ? "${own}=https://grpc.${var.domain}:443" : "${own}=https://${var.regions[own].own_name}:443"],
+        [for name, region in var.regions : "${name}=https://${region.own_name}:443" if name != own && region.own_name != null],
+      ))
+    }
+  }
 }

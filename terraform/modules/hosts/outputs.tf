@@ -1,7 +1,21 @@
 output "endpoints" {
-  description = "All nodes with their regions, as `MERIDIAN_ENDPOINTS` of an agent takes them."
+  description = "All nodes with their regions, as `MERIDIAN_ENDPOINTS` of the command takes them. Agents take `agents`."
   value       = join(",", [for machine in local.machines : "${machine.region}=https://${machine.address}:7400"])
   depends_on  = [terraform_data.cluster]
+}
+
+output "agents" {
+  description = "By region: the variables of an agent that runs there, so that it gets a rollout in that region's stage."
+  value = {
+    for region in distinct([for machine in local.machines : machine.region]) : region => {
+      MERIDIAN_REGION = region
+      MERIDIAN_ENDPOINTS = join(",", concat(
+        [for machine in local.machines : "${machine.region}=https://${machine.address}:7400" if machine.region == region],
+        [for machine in local.machines : "${machine.region}=https://${machine.address}:7400" if machine.region != region],
+      ))
+    }
+  }
+  depends_on = [terraform_data.cluster]
 }
 
 # If the file is missing, the precondition of terraform_data.secrets explains what to do.

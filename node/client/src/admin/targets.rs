@@ -5,7 +5,9 @@ use std::collections::BTreeMap;
 use meridian_proto::admin::{
     CreateBoundKeyRequest, CreateKeyRequest, Finding, GetPayloadRequest, KeyTargets, ListKeysRequest, SdkKey,
 };
-use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind, ListKeyKindsRequest, ListKeyKindsResponse};
+use meridian_proto::admin_v2::{
+    IssueKeyRequest, IssueKeyResponse, KeyKind, ListKeyKindsRequest, ListKeyKindsResponse,
+};
 
 use super::send::{NEEDS, request_id, rpc};
 use crate::change::Effect;
@@ -36,37 +38,22 @@ impl Client {
         targets: Vec<String>,
         kind: KeyKind,
     ) -> Answer<'_, (SdkKey, Vec<Finding>)> {
-        self.issue(key, targets, kind, false)
-    }
-
-    /// Like [`Client::issue_key`], for a key that reads no release that has been replaced.
-    pub fn issue_key_without_history(
-        &self,
-        key: CreateKeyRequest,
-        targets: Vec<String>,
-        kind: KeyKind,
-    ) -> Answer<'_, (SdkKey, Vec<Finding>)> {
-        self.issue(key, targets, kind, true)
-    }
-
-    fn issue(
-        &self,
-        mut key: CreateKeyRequest,
-        targets: Vec<String>,
-        kind: KeyKind,
-        no_history: bool,
-    ) -> Answer<'_, (SdkKey, Vec<Finding>)> {
+        let mut message = IssueKeyRequest::default();
+        message.base = Some(key);
+        message.targets = targets;
+        message.set_kind(kind);
         Box::pin(async move {
-            let id = request_id(&mut key.request_id);
-            let mut message = IssueKeyRequest::default();
-            message.needs = NEEDS;
-            message.no_history = no_history;
-            message.base = Some(key);
-            message.targets = targets;
-            message.set_kind(kind);
-            let send = rpc!(admin_v2.issue_key);
-            let response = self.caller.change(Effect::Change(&id), message, send).await?;
+            let response = self.issue_key_with(message).await?;
             Ok((required(response.key)?, response.warnings))
+        })
+    }
+
+    /// Like [`Client::issue_key`], with all options. The response has the rights that the key has got.
+    pub fn issue_key_with(&self, mut message: IssueKeyRequest) -> Answer<'_, IssueKeyResponse> {
+        Box::pin(async move {
+            let id = request_id(&mut message.base.get_or_insert_default().request_id);
+            message.needs = message.needs.max(NEEDS);
+            self.caller.change(Effect::Change(&id), message, rpc!(admin_v2.issue_key)).await
         })
     }
 
@@ -78,12 +65,8 @@ impl Client {
         })
     }
 
-    /// The ids of the keys from [`Client::issue_key_without_history`], and of their successors.
-    pub fn keys_without_history(&self, base: ListKeysRequest) -> Answer<'_, Vec<String>> {
-        Box::pin(async move { Ok(self.list_key_kinds(base).await?.without_history) })
-    }
-
-    fn list_key_kinds(&self, base: ListKeysRequest) -> Answer<'_, ListKeyKindsResponse> {
+    /// Like [`Client::key_kinds`], with the keys that read no history and those that stand in web pages.
+    pub fn list_key_kinds(&self, base: ListKeysRequest) -> Answer<'_, ListKeyKindsResponse> {
         Box::pin(async move {
             let mut message = ListKeyKindsRequest::default();
             message.needs = NEEDS;

@@ -40,7 +40,6 @@ pub(crate) fn listen_at(address: SocketAddr) -> Listener {
 /// Has the methods of tokio's type that the client calls.
 pub(crate) struct TcpStream {
     pipe: DuplexStream,
-    peer: SocketAddr,
 }
 
 impl TcpStream {
@@ -48,14 +47,10 @@ impl TcpStream {
         for peer in lookup_host(to).await? {
             let (pipe, far) = tokio::io::duplex(BUFFER_BYTES);
             if PORTS.with_borrow(|ports| ports.get(&peer).is_some_and(|backlog| backlog.send(far).is_ok())) {
-                return Ok(Self { pipe, peer });
+                return Ok(Self { pipe });
             }
         }
         Err(io::ErrorKind::ConnectionRefused.into())
-    }
-
-    pub(crate) fn peer_addr(&self) -> io::Result<SocketAddr> {
-        Ok(self.peer)
     }
 
     pub(crate) fn set_nodelay(&self, _: bool) -> io::Result<()> {

@@ -306,8 +306,11 @@ impl Caller {
     ) -> Result<Option<u64>, Status> {
         let asked_ms = change::validity(asked_ms)?;
         // A retry must propose the same validity, although the first attempt may have shortened the caller's
-        // own token. The log decides whether this is a retry.
-        if let Some(made) = self.handle().catalog().view().directory.operator(hash) {
+        // own token. The log decides whether this is a retry. A caller that keeps its end cuts the new token short, so
+        // that token does not show what was proposed.
+        if !self.operator.token().keeps_end
+            && let Some(made) = self.handle().catalog().view().directory.operator(hash)
+        {
             return Ok(made.expires_at_ms.map(|end_ms| end_ms.saturating_sub(made.created_at_ms)));
         }
         self.within_own_validity(asked_ms)

@@ -78,6 +78,18 @@ pub(super) fn validity(requested_ms: Option<u64>) -> Result<Option<u64>, Status>
     }
 }
 
+/// A rotation keeps the old lifetime unless the request names another. 0 stands for no end.
+pub(super) fn validity_after_rotation(
+    requested_ms: Option<u64>,
+    old_ms: Option<u64>,
+) -> Result<Option<u64>, Status> {
+    match requested_ms {
+        None => Ok(old_ms),
+        Some(0) => Ok(None),
+        requested_ms => validity(requested_ms),
+    }
+}
+
 /// Validates how long a rotated key or token stays valid beside its successor.
 pub(super) fn overlap(requested_ms: u64) -> Result<u64, Status> {
     if requested_ms > MAX_OVERLAP_MS {

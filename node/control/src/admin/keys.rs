@@ -1,85 +1,158 @@
 //! SDK keys. The client generates a secret, and the node keeps only its hash and prefix.
 
+use meridian_flags::findings::Finding;
 use meridian_model::credential::parse_key;
 use meridian_model::{KeyHash, KeyId, KeyKind, Mutation, Outcome, Refusal, SdkKey, Targets};
 use meridian_proto::admin::{
-    self, CreateBoundKeyRequest, CreateKeyRequest, CreateKeyResponse, KeyTargets, ListKeyTargetsResponse,
-    ListKeysRequest, ListKeysResponse, RevokeKeyRequest, RevokeKeyResponse, RotateKeyRequest,
-    RotateKeyResponse,
+    self, CreateKeyRequest, KeyTargets, ListKeyTargetsResponse, ListKeysRequest, ListKeysResponse,
+    RevokeKeyRequest, RevokeKeyResponse, RotateKeyRequest, RotateKeyResponse,
 };
 use meridian_proto::admin_v2::{
     self, IssueKeyRequest, IssueKeyResponse, ListKeyKindsRequest, ListKeyKindsResponse,
 };
+use meridian_proto::formats::{CREDENTIALS_STATE_VERSION, NO_HISTORY_STATE_VERSION};
 use meridian_serve::grpc::{MAX_RESPONSE_BYTES, lookup};
 use prost::Message;
 use tonic::Status;
 
 use super::caller::Caller;
-use super::change::{overlap, text, validity};
+use super::change::{overlap, text, validity, validity_after_rotation};
 use super::operators::new_secret;
-use super::targets::create_bound_key;
+use super::targets::{self, check_targets};
 use crate::{status, wire};
 
-/// What only admin v2 can say of a new key.
-#[derive(Clone, Copy, Default)]
+mod imports;
+
+/// The rights that a request asks for.
+#[derive(Clone, Default)]
 pub(super) struct KeyOptions {
+    pub(super) targets: Option<Targets>,
     kind: KeyKind,
+    history: bool,
     no_history: bool,
+    is_server: bool,
+}
+
+impl KeyOptions {
+    fn of(key: &SdkKey) -> Self {
+        Self {
+            targets: key.targets.clone(),
+            kind: key.kind,
+            history: !key.no_history,
+            no_history: key.is_in_page(),
+            is_server: key.kind != KeyKind::Public,
+        }
+    }
+
+    /// The key reads rules although it stands in a web page.
+    fn is_for_page(&self) -> bool {
+        self.kind == KeyKind::Job && self.no_history
+    }
+
+    /// Whether a stored key is what these options ask for. Its history may come from the default of an earlier release.
+    fn describe(&self, key: &SdkKey) -> bool {
+        (&key.targets, key.kind, key.is_in_page()) == (&self.targets, self.kind, self.is_for_page())
+            && if key.no_history { !self.history } else { !self.no_history }
+    }
 }
 
 pub(super) async fn create_key(
     caller: &Caller,
     request: CreateKeyRequest,
-    targets: Option<Targets>,
-    KeyOptions { kind, no_history }: KeyOptions,
-) -> Result<CreateKeyResponse, Status> {
+    asked: KeyOptions,
+) -> Result<IssueKeyResponse, Status> {
     let change = caller.change(&request.request_id)?;
     let environment = lookup::environment_name(&request.project, &request.environment)?;
     let label = text("label", request.label)?;
     let valid_for_ms = validity(request.valid_for_ms)?;
-    let (hash, prefix) = new_secret(caller, parse_key(&request.secret, kind))?;
-    let is_identical = |key: &SdkKey| {
-        (&key.environment, &key.label, &key.targets) == (&environment, &label, &targets)
-            && (key.kind, key.no_history) == (kind, no_history)
+    // Without the barrier, a new leader may know neither the environment nor the key.
+    caller.outcome(change.id).await?;
+    let directory = &caller.view()?.directory;
+    directory.find_environment(&environment).map_err(|unknown| status::refusal(&unknown))?;
+
+    // Provisioning tools repeat an import, which succeeds if it asks for the key that exists.
+    let narrowed = imports::narrowed(&request.secret, &environment, asked.clone());
+    let is_asked_for = |key: &&SdkKey| {
+        (&key.environment, &key.label) == (&environment, &label)
             && key.expires_at_ms == valid_for_ms.map(|time| key.created_at_ms.saturating_add(time))
+            && (asked.describe(key) || narrowed.as_ref().is_ok_and(|narrowed| narrowed.describe(key)))
     };
+    let stored = || {
+        caller
+            .handle()
+            .catalog()
+            .view()
+            .directory
+            .key(&KeyHash::of(&request.secret))
+            .filter(is_asked_for)
+            .map(issued)
+    };
+    if let Some(stored) = stored() {
+        return Ok(stored);
+    }
+    let options = narrowed.clone()?;
+    let (hash, prefix) = new_secret(caller, parse_key(&request.secret, options.kind))?;
+    imports::check_environment(caller, &request.secret, &environment).await?;
+    let mut warnings = match &options.targets {
+        Some(targets) => check_targets(caller, &environment, targets).await?,
+        None => Vec::new(),
+    };
+
+    // A default must not raise the state version, because that prevents a downgrade.
+    let is_server_job = options.kind == KeyKind::Job && !options.is_for_page();
+    let needed = if is_server_job { CREDENTIALS_STATE_VERSION } else { NO_HISTORY_STATE_VERSION };
+    let wants_none = !options.history && options.kind != KeyKind::Public;
+    let no_history = options.no_history || (wants_none && directory.state_version() >= needed);
+    if wants_none && !no_history {
+        let text = "this key also reads earlier versions, because the cluster's upgrade is not finished: run `meridian \
+                    upgrade finish`, and replace the key by a new one";
+        warnings.push(wire::finding(&Finding::warning("key/history", text.to_owned())));
+    }
     let creation = Mutation::CreateKey {
         environment: environment.clone(),
         hash,
         prefix,
         label: label.clone(),
         valid_for_ms,
-        targets: targets.clone(),
-        kind,
+        targets: options.targets,
+        kind: options.kind,
         no_history,
+        on_server: is_server_job && no_history,
     };
-    if let Outcome::Refused(refusal) = &change.decide(creation).await?.outcome {
-        // Provisioning tools repeat an import, which succeeds if it asks for exactly the key that exists.
-        let view = caller.handle().catalog().view();
-        if !(matches!(refusal, Refusal::Exists(_)) && view.directory.key(&hash).is_some_and(is_identical)) {
-            return Err(status::refusal(refusal));
-        }
-    }
+    let mut response = match (&change.decide(creation).await?.outcome, stored()) {
+        (Outcome::Refused(Refusal::Exists(_)), Some(stored)) => stored,
+        (Outcome::Refused(refusal), _) => return Err(status::refusal(refusal)),
+        (_, stored) => stored.unwrap_or_default(),
+    };
     // The key is missing only for a retry after its revocation.
-    let key = sdk_key(caller, &hash).unwrap_or_else(|| only_id(hash.id()));
-    Ok(CreateKeyResponse { key: Some(key) })
+    response.key.get_or_insert_with(|| only_id(hash.id()));
+    response.warnings = warnings;
+    Ok(response)
+}
+
+fn issued(key: &SdkKey) -> IssueKeyResponse {
+    let mut response = IssueKeyResponse::default();
+    response.key = Some(wire::sdk_key(key));
+    response.set_kind(kind_to_proto(key.kind));
+    response.targets = key.target_names().to_vec();
+    response
 }
 
 pub(super) async fn issue_key(caller: &Caller, request: IssueKeyRequest) -> Result<IssueKeyResponse, Status> {
-    let IssueKeyRequest { base, targets, kind, no_history, .. } = request;
+    let IssueKeyRequest { base, targets, kind, no_history, history, server, .. } = request;
     let kind = KeyKind::ALL.into_iter().find(|known| i32::from(kind_to_proto(*known)) == kind);
     let kind =
         kind.ok_or_else(|| Status::invalid_argument("kind is unknown: use canary, job, public or none"))?;
-    let options = KeyOptions { kind, no_history };
-    let mut response = IssueKeyResponse::default();
-    if targets.is_empty() {
-        response.key = create_key(caller, base.unwrap_or_default(), None, options).await?.key;
-    } else {
-        let created = create_bound_key(caller, CreateBoundKeyRequest { key: base, targets }, options).await?;
-        response.key = created.key;
-        response.warnings = created.warnings;
+    if history && no_history {
+        return Err(Status::invalid_argument("set history or no_history, not both"));
     }
-    Ok(response)
+    let targets = if targets.is_empty() { None } else { Some(targets::parse(targets)?) };
+    create_key(
+        caller,
+        base.unwrap_or_default(),
+        KeyOptions { targets, kind, history, no_history, is_server: server },
+    )
+    .await
 }
 
 #[allow(clippy::unused_async, reason = "all calls of its service are awaited alike")]
@@ -94,6 +167,8 @@ pub(super) async fn list_key_kinds(
             marked.map(|key| (key.hash.id().to_string(), kind_to_proto(key.kind).into())).collect();
         response.without_history =
             keys.iter().filter(|key| key.no_history).map(|key| key.hash.id().to_string()).collect();
+        response.in_pages =
+            keys.iter().filter(|key| key.is_in_page()).map(|key| key.hash.id().to_string()).collect();
         response
     })
 }
@@ -155,15 +230,42 @@ pub(super) async fn rotate_key(
 ) -> Result<RotateKeyResponse, Status> {
     let change = caller.change(&request.request_id)?;
     let id = lookup::id(&request.id)?;
-    let (overlap_ms, valid_for_ms) = (overlap(request.overlap_ms)?, validity(request.valid_for_ms)?);
-    let kind = caller.handle().catalog().view().directory.key_by_id(id).map(|old| old.kind);
-    let (hash, prefix) = new_secret(caller, parse_key(&request.secret, kind.unwrap_or_default()))?;
+    let overlap_ms = overlap(request.overlap_ms)?;
+    // Without the barrier, a new leader may not know the old key, and so would not check the new secret against it.
+    caller.outcome(change.id).await?;
+    let directory = &caller.view()?.directory;
+    let replaced = directory.key_by_id(id);
+    let (hash, prefix) =
+        new_secret(caller, parse_key(&request.secret, replaced.map(|old| old.kind).unwrap_or_default()))?;
+    if let Some(old) = replaced {
+        must_suit(&request.secret, old)?;
+        imports::check_environment(caller, &request.secret, &old.environment).await?;
+    }
+    // An earlier rotation has cut the old key's life short, and has given its lifetime to a successor.
+    let successor = || directory.keys_of(&replaced?.environment).find(|key| key.replaces == Some(id));
+    let model = directory.key(&hash).or_else(successor).or(replaced);
+    let lifetime_ms = model.and_then(|key| Some(key.expires_at_ms?.saturating_sub(key.created_at_ms)));
+    let valid_for_ms = validity_after_rotation(request.valid_for_ms, lifetime_ms)?;
     let old = sdk_key_by_id(caller, id);
     change.commit(Mutation::RotateKey { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
     let key = sdk_key(caller, &hash).unwrap_or_else(|| only_id(hash.id()));
     // Without an overlap, the old key is gone already.
     let old = caller.handle().catalog().view().directory.key_by_id(id).map_or(old, wire::sdk_key);
     Ok(RotateKeyResponse { key: Some(key), old: Some(old) })
+}
+
+/// The new secret gets the rights of the old key, so those must not exceed its own.
+fn must_suit(secret: &str, old: &SdkKey) -> Result<(), Status> {
+    let narrowed = imports::narrowed(secret, &old.environment, KeyOptions::of(old));
+    if narrowed.is_ok_and(|narrowed| narrowed.describe(old)) {
+        return Ok(());
+    }
+    Err(Status::invalid_argument(format!(
+        "at its vendor this secret reads less than key {} does: import it with `meridian key create {} --import - < FILE`, \
+         and revoke the old key when no application uses it",
+        old.hash.id(),
+        old.environment
+    )))
 }
 
 fn sdk_key(caller: &Caller, hash: &KeyHash) -> Option<admin::SdkKey> {

@@ -9,20 +9,30 @@ use meridian_proto::admin::{
     self, CreateOperatorRequest, CreateOperatorResponse, ListOperatorsResponse, RevokeOperatorRequest,
     RevokeOperatorResponse, RotateOperatorRequest, RotateOperatorResponse, WhoAmIResponse,
 };
+use meridian_proto::formats::CREDENTIALS_STATE_VERSION;
 use meridian_proto::reason;
 use meridian_serve::auth;
 use meridian_serve::grpc::lookup;
 use tonic::{Code, Status};
 
 use super::caller::Caller;
-use super::change::overlap;
+use super::change::{overlap, validity_after_rotation};
 use crate::{status, wire};
 
 /// What `meridian.admin.v1` cannot ask of a new token.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Terms {
     pub(super) is_policy_only: bool,
-    pub(super) keeps_end: bool,
+    pub(super) renewal: Renewal,
+}
+
+/// Who can extend a token that expires.
+#[derive(Clone, Copy, Default, PartialEq, Eq)]
+pub(super) enum Renewal {
+    Nobody,
+    #[default]
+    Admin,
+    Holder,
 }
 
 /// Works on a node that is not ready too, if it knows the token.
@@ -46,17 +56,33 @@ pub(super) async fn create_operator(
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
     let (hash, prefix) = new_secret(caller, parse_secret(&request.token))?;
     let valid_for_ms = caller.validity_to_give(&hash, request.valid_for_ms)?;
-    if terms.keeps_end && valid_for_ms.is_none() {
+    if terms.renewal == Renewal::Nobody && valid_for_ms.is_none() {
         return Err(Status::invalid_argument("a token that is not renewable needs an end: add --expires"));
+    }
+    if terms.renewal == Renewal::Holder {
+        must_be_renewable(caller, "create a renewable token")?;
     }
     // Otherwise the caller could outlive its own end by a token that it creates.
     let own = caller.operator.token();
     let ends_by_ms = match own.expires_at_ms {
         Some(end_ms) if own.keeps_end => Some(end_ms),
-        _ => terms.keeps_end.then_some(u64::MAX),
+        _ => (terms.renewal != Renewal::Holder && valid_for_ms.is_some()).then_some(u64::MAX),
     };
-    let mutation =
-        Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms, ends_by_ms };
+    // A default must not raise the state version, because that prevents a downgrade.
+    let is_extendable = ends_by_ms.is_some()
+        && terms.renewal == Renewal::Admin
+        && caller.view()?.directory.state_version() >= CREDENTIALS_STATE_VERSION;
+    let mutation = Mutation::CreateOperator {
+        hash,
+        prefix,
+        name,
+        role,
+        projects,
+        narrowing,
+        valid_for_ms,
+        ends_by_ms,
+        is_extendable,
+    };
     change.commit(mutation).await?;
     // A retry after the token's revocation gets only the id.
     Ok(CreateOperatorResponse { operator: Some(operator_by_id(caller, hash.id())) })
@@ -104,14 +130,32 @@ pub(super) async fn rotate_operator(
     let change = caller.change(&request.request_id)?;
     let id = caller.own_or(&request.id)?;
     must_be_of_table(caller, id)?;
-    if id != caller.operator.id() {
+    let is_own = id == caller.operator.id();
+    if !is_own {
         must_be_renewable(caller, "rotate another token")?;
     }
     let overlap_ms = overlap(request.overlap_ms)?;
     let (hash, prefix) = new_secret(caller, parse_secret(&request.token))?;
-    let valid_for_ms = caller.validity_to_give(&hash, request.valid_for_ms)?;
+    // Without the barrier, a new leader may not know the old token, and would give the new one no end.
+    caller.outcome(change.id).await?;
+    let directory = &caller.view()?.directory;
+    let (replaced, made) = (directory.operator_by_id(id), directory.operator(&hash));
+    // A retry finds the new token, and must propose the same as the first attempt.
+    let model = made.or(replaced);
+    let moves_end = !is_own && model.is_some_and(|token| token.is_extendable);
+    let valid_for_ms =
+        if request.valid_for_ms.is_none() && !moves_end && model.is_some_and(|token| token.keeps_end) {
+            // The log keeps the end.
+            None
+        } else {
+            let lifetime_ms =
+                model.and_then(|token| Some(token.expires_at_ms?.saturating_sub(token.created_at_ms)));
+            let kept_ms =
+                lifetime_ms.map(|old_ms| old_ms.min(caller.operator.longest_ms().unwrap_or(old_ms)));
+            caller.validity_to_give(&hash, validity_after_rotation(request.valid_for_ms, kept_ms)?)?
+        };
     let old = operator_by_id(caller, id);
-    change.commit(Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms }).await?;
+    change.commit(Mutation::RotateOperator { id, hash, prefix, overlap_ms, valid_for_ms, moves_end }).await?;
     let operator = operator_by_id(caller, hash.id());
     // Without an overlap, the old token is gone already.
     let view = caller.handle().catalog().view();
@@ -138,7 +182,8 @@ pub(super) fn must_be_renewable(caller: &Caller, to: &str) -> Result<(), Status>
         return Ok(());
     }
     Err(Status::permission_denied(format!(
-        "the token of {} is from a sign-in or not renewable, so it cannot {to}: use a lasting token",
+        "the token of {} expires and is not renewable, so it cannot {to}: use a lasting token, or one that was created with \
+         --renewable",
         caller.operator
     )))
 }

@@ -1,8 +1,8 @@
 //! Target applications: bound keys and their payloads.
 
 use meridian_flags::objects::payload;
-use meridian_model::{Refusal, Targets};
-use meridian_proto::admin::{CreateBoundKeyRequest, CreateBoundKeyResponse, GetPayloadRequest};
+use meridian_model::{EnvironmentRef, Refusal, Targets};
+use meridian_proto::admin::{CreateBoundKeyRequest, CreateBoundKeyResponse, Finding, GetPayloadRequest};
 use meridian_proto::config::GetConfigResponse;
 use meridian_proto::reason;
 use meridian_serve::grpc::lookup;
@@ -18,18 +18,23 @@ use crate::{status, wire};
 pub(super) async fn create_bound_key(
     caller: &Caller,
     request: CreateBoundKeyRequest,
-    options: KeyOptions,
 ) -> Result<CreateBoundKeyResponse, Status> {
-    let (key, targets) = (request.key.unwrap_or_default(), parse(request.targets)?);
-    let at = lookup::environment_name(&key.project, &key.environment)?;
-    // Without the barrier, a new leader may not know the environment. A proposal that the log refuses would
-    // raise the state version in vain.
-    caller.outcome(caller.change(&key.request_id)?.id).await?;
+    let mut options = KeyOptions::default();
+    options.targets = Some(parse(request.targets)?);
+    let created = create_key(caller, request.key.unwrap_or_default(), options).await?;
+    Ok(CreateBoundKeyResponse { key: created.key, warnings: created.warnings })
+}
+
+/// Refuses targets that the environment's format cannot have, and warns of those without objects.
+pub(super) async fn check_targets(
+    caller: &Caller,
+    at: &EnvironmentRef,
+    targets: &Targets,
+) -> Result<Vec<Finding>, Status> {
     let directory = &caller.view()?.directory;
-    let head = directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?.head;
     let mut warnings = Vec::new();
     // During a rollout the key needs a payload of both releases. The warnings are those of the newest.
-    for release in [directory.settled(&at), directory.release(&at, head)].into_iter().flatten() {
+    for release in [directory.settled(at), directory.release(at, directory.head(at))].into_iter().flatten() {
         if release.format.is_opaque() {
             return Err(Status::invalid_argument(format!(
                 "{at} is a text, which has no targets: create the key without one"
@@ -38,8 +43,7 @@ pub(super) async fn create_bound_key(
         let index = index(caller, release).await?;
         warnings = payload::empty_targets(&index, &targets.names().iter().cloned().collect());
     }
-    let key = create_key(caller, key, Some(targets), options).await?.key;
-    Ok(CreateBoundKeyResponse { key, warnings: warnings.iter().map(wire::finding).collect() })
+    Ok(warnings.iter().map(wire::finding).collect())
 }
 
 pub(super) async fn get_payload(
@@ -74,7 +78,7 @@ pub(super) async fn get_payload(
     })
 }
 
-fn parse(names: Vec<String>) -> Result<Targets, Status> {
+pub(super) fn parse(names: Vec<String>) -> Result<Targets, Status> {
     Targets::new(names).map_err(|error| Status::invalid_argument(error.to_string()))
 }
 

@@ -11,13 +11,13 @@ use bytes::Bytes;
 use futures::{StreamExt as _, stream};
 use http_body::Frame;
 use http_body_util::{BodyExt as _, Limited, StreamBody};
+use meridian_api::outbound;
 use object_store::aws::{AmazonS3, AmazonS3Builder, Checksum};
 use object_store::client::{
     HttpClient, HttpConnector, HttpError, HttpErrorKind, HttpRequest, HttpResponse, HttpService,
-    ReqwestConnector,
 };
 use object_store::{BackoffConfig, ClientConfigKey, ClientOptions, RetryConfig};
-use reqwest::{Certificate, NoProxy, Proxy};
+use reqwest::{Certificate, ClientBuilder, NoProxy, Proxy};
 use tokio::sync::Notify;
 use tokio::time::timeout;
 use tower::BoxError;
@@ -73,16 +73,19 @@ impl HttpConnector for Connector {
             if self.has_total_timeout { options.clone() } else { options.clone().with_timeout_disabled() };
         let silence =
             duration(&options, ClientConfigKey::ReadTimeout).map_err(unusable)?.unwrap_or(MAX_SILENCE);
+        let build = |client: Result<ClientBuilder, BoxError>| Ok(client?.build()?);
         Ok(HttpClient::new(Service {
-            uploads: upload_client(&options).map_err(unusable)?,
+            uploads: build(client(&options)).map_err(unusable)?,
             max_upload_silence: silence.saturating_mul(UPLOAD_PATIENCE),
-            others: ReqwestConnector::default().connect(&options.with_read_timeout(silence))?,
+            others: HttpClient::new(
+                build(client(&options).map(|client| client.read_timeout(silence))).map_err(unusable)?,
+            ),
             redirect: self.redirect.clone(),
         }))
     }
 }
 
-/// Uploads bypass the library's client, because its read timeout also runs while a request is being sent.
+/// Uploads have a client of their own, because a read timeout also runs while a request is being sent.
 #[derive(Debug)]
 struct Service {
     uploads: reqwest::Client,
@@ -131,7 +134,7 @@ impl Service {
         });
         let request = self.uploads.put(head.uri.to_string()).headers(head.headers);
         let response = request.body(reqwest::Body::wrap(StreamBody::new(frames))).send().await;
-        let (head, body) = Response::from(response.map_err(reqwest::Error::without_url)?).into_parts();
+        let (head, body) = Response::from(response.map_err(outbound::cause)?).into_parts();
         let body = Limited::new(body, MAX_RESPONSE_BYTES).collect().await?.to_bytes();
         Ok(HttpResponse::from_parts(head, body.into()))
     }
@@ -146,18 +149,15 @@ fn redirected_to(response: &HttpResponse) -> Option<&str> {
     (is_name && is_elsewhere).then_some(region)
 }
 
-/// Reaches the store in the same way as the library's client.
-fn upload_client(options: &ClientOptions) -> Result<reqwest::Client, BoxError> {
+/// Takes the settings that the library has read from the `AWS_` variables.
+fn client(options: &ClientOptions) -> Result<ClientBuilder, BoxError> {
     let value = |key| options.get_config_value(&key);
     let is_on =
         |key| value(key).is_some_and(|it| ["1", "true", "on", "yes", "y"].contains(&&*it.to_lowercase()));
-    let mut client = reqwest::Client::builder()
-        .user_agent(value(ClientConfigKey::UserAgent).unwrap_or_else(|| "meridian".to_owned()))
+    let mut client = outbound::builder()
         .http1_only()
         .https_only(!is_on(ClientConfigKey::AllowHttp))
-        .tls_danger_accept_invalid_certs(is_on(ClientConfigKey::AllowInvalidCertificates))
-        // The signature holds only for this address.
-        .redirect(reqwest::redirect::Policy::none());
+        .tls_danger_accept_invalid_certs(is_on(ClientConfigKey::AllowInvalidCertificates));
     if let Some(time) = duration(options, ClientConfigKey::ConnectTimeout)? {
         client = client.connect_timeout(time);
     }
@@ -168,9 +168,12 @@ fn upload_client(options: &ClientOptions) -> Result<reqwest::Client, BoxError> {
         let excluded = value(ClientConfigKey::ProxyExcludes).and_then(|hosts| NoProxy::from_string(&hosts));
         let authority =
             value(ClientConfigKey::ProxyCaCertificate).map(|pem| Certificate::from_pem(pem.as_bytes()));
-        client = client.proxy(Proxy::all(url)?.no_proxy(excluded)).tls_certs_merge(authority.transpose()?);
+        client = client
+            .no_proxy()
+            .proxy(Proxy::all(url)?.no_proxy(excluded))
+            .tls_certs_merge(authority.transpose()?);
     }
-    Ok(client.build()?)
+    Ok(client)
 }
 
 fn duration(options: &ClientOptions, key: ClientConfigKey) -> Result<Option<Duration>, BoxError> {

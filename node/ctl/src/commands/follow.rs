@@ -22,7 +22,7 @@ use crate::flags::up_to_an_hour;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::view::line;
-use file::FollowedFile;
+use file::{FollowedFile, OpenError};
 use follower::{Accepted, Follower, Pass};
 use install::InstallOutcome;
 use newest::Newest;
@@ -37,15 +37,16 @@ pub struct Follow {
     pub environment: EnvironmentName,
     /// The file to keep up to date
     pub file: PathBuf,
-    /// The directory for the copies and records of the file, which several followers may share [default: the file's own
-    /// directory, where the program may load them by mistake]
+    /// The directory for the copies and records of the file, which several followers may share [default:
+    /// $STATE_DIRECTORY, or $XDG_STATE_HOME/meridian/follow, or ~/.local/state/meridian/follow]
     #[arg(long, value_name = "DIR")]
     pub state_dir: Option<PathBuf>,
     /// The region that this machine is in. Its endpoints are preferred, and the file gets a rollout's version no earlier
     /// than this region [default: the label of the first endpoint]
     #[arg(long, value_name = "NAME")]
     pub region: Option<String>,
-    /// A shell command that must succeed before the file is replaced. {} is the path of the new version
+    /// A shell command that must accept a version before the reload. {} is the path of the new version. Without {}, the
+    /// command runs after the file is replaced, and the old file comes back if it fails
     #[arg(long, value_name = "COMMAND")]
     pub check: Option<String>,
     /// A shell command that runs after the file is replaced. If it fails, the old file comes back
@@ -76,21 +77,19 @@ pub(crate) async fn run(client: &Client, args: Follow, output: Output) -> Result
     let no_signals = |error| CommandError::local(format!("cannot handle signals: {error}"));
     let mut stop = Stop::new().map_err(no_signals)?;
     let mut hangup = signal(SignalKind::hangup()).map_err(no_signals)?;
-    let mut file =
-        FollowedFile::open(&args.file, &args.environment, args.mode, output).map_err(cannot_write)?;
-    match &args.state_dir {
-        Some(directory) => file.keep_state_in(directory).map_err(|error| {
-            CommandError::local(format!("cannot use the state directory {}: {error}", directory.display()))
-                .hint("give --state-dir a directory that this user can write")
-        })?,
-        None => output.warn(&format!(
-            "copies such as {name}.previous are kept beside the file, where a program that includes the whole directory \
-             loads them; add --state-dir DIR to keep them elsewhere"
-        )),
-    }
-    if args.check.as_ref().is_some_and(|check| !check.contains("{}")) {
-        output.note("warning: the check does not see the new version, because it has no {}");
-    }
+    let no_state =
+        |why: String| CommandError::local(why).hint("give --state-dir a directory that this user can write");
+    let state_dir = args.state_dir.clone().or_else(side_files::standard_directory);
+    let state_dir = state_dir
+        .ok_or_else(|| no_state("there is no state directory, because HOME is not set".to_owned()))?;
+    let file = FollowedFile::open(&args.file, &args.environment, &state_dir, args.mode, output).map_err(
+        |error| match error {
+            OpenError::File(error) => cannot_write(error),
+            OpenError::State(error) => {
+                no_state(format!("cannot use the state directory {}: {error}", state_dir.display()))
+            }
+        },
+    )?;
     let mut newest = Newest::start(client, &args.environment, &file.path, output);
     let mut follower = Follower::new(&args, file, output);
     loop {

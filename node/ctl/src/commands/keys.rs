@@ -7,29 +7,29 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use meridian_api::secret::{Kind, generate};
+use meridian_api::vendor_secret::VendorSecret;
 use meridian_client::proto::admin::{
     CreateKeyRequest, ListKeysRequest, ListReleasesRequest, RevokeKeyRequest, RotateKeyRequest, SdkKey,
 };
-use meridian_client::proto::admin_v2::KeyKind;
+use meridian_client::proto::admin_v2::{IssueKeyRequest, IssueKeyResponse, KeyKind};
 use meridian_client::proto::documents::Format;
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 use uuid::Uuid;
 
-use self::import_warnings::Imported;
 use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
 use crate::exit::examples;
-use crate::flags::{Retry, Validity, or_empty, overlap, secret};
+use crate::flags::{Retry, Validity, or_empty, overlap, rotated_lifetime, secret};
 use crate::input;
 use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
 use crate::table::Column;
-use crate::text::{age, clean, millis, until};
+use crate::text::{age, clean, millis, now_ms, until};
 use crate::view::{View, line, list};
 
-pub(super) mod import_warnings;
+pub(super) mod mistakes;
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum KeyCommand {
@@ -63,8 +63,14 @@ pub enum KeyCommand {
         /// its clients
         #[arg(long, conflicts_with_all = ["canary", "job"])]
         public: bool,
-        /// Prevent the key from reading earlier versions. Use this for a key that is embedded in a web page and is not
-        /// --public
+        /// Say that an imported token of Unleash is a backend token. For a frontend token, give --public
+        #[arg(long, conflicts_with = "public")]
+        server: bool,
+        /// Let the key also read earlier versions, which have everything that was removed since
+        #[arg(long, conflicts_with = "no_history")]
+        history: bool,
+        /// With --job: make a key that reads rules although it is embedded in a web page, so that its events count as a
+        /// page's. No key reads earlier versions without --history
         #[arg(long)]
         no_history: bool,
         #[command(flatten)]
@@ -94,6 +100,7 @@ pub enum KeyCommand {
         "SDK_KEY=$(meridian key rotate 9f86d081884c7d65 --overlap 24h)",
         "meridian key rotate 9f86d081884c7d65 --overlap 2w --expires 90d --import - < new-secret"
     ))]
+    #[command(mut_arg("expires", rotated_lifetime))]
     Rotate {
         /// The old key's id, from `key list`
         id: Name,
@@ -109,7 +116,8 @@ pub enum KeyCommand {
 
 #[derive(Clone, Debug, Args)]
 pub struct Import {
-    /// Use this existing secret unchanged. `--import - < FILE` reads it from a file, where other users cannot see it
+    /// Use this existing secret unchanged. `--import - < FILE` reads it from a file, where other users cannot see it. A
+    /// client key of Statsig becomes public, and a token for one project of Unleash reads only that project
     #[arg(long, value_name = "SECRET|-", value_parser = secret)]
     pub import: Option<Secret>,
     /// Retry an import whose outcome is unknown: pass the reported id and the same secret
@@ -129,13 +137,14 @@ impl Import {
     }
 
     /// A generated secret is not printed when the outcome is unknown. The hint says how to recover.
-    fn failed(&self, error: Error, hint: &str) -> CommandError {
+    fn failed(&self, error: Error, secret: &Secret, hint: &str) -> CommandError {
+        let has_vendors_form = VendorSecret::of(secret.expose()).is_some();
         let hint = match &error {
             _ if self.import.is_none() => return CommandError::hint_if_unknown(error, hint),
             Error::Refused { reason, .. } if reason == reason::EXISTS => {
                 "this secret is already in use, and a key's environment and options cannot change: `meridian key list` shows where it is used. Import another secret, or revoke that key first if no application needs it there"
             }
-            Error::Invalid { .. } => {
+            Error::Invalid { .. } if !has_vendors_form => {
                 "`--import - < FILE` reads a file that has only the secret, without `Bearer` or a second line"
             }
             _ => return error.into(),
@@ -144,17 +153,21 @@ impl Import {
     }
 }
 
-/// Statsig gives this prefix to the keys that stand in pages and apps. Its own servers show them no rules.
 fn is_client_key(secret: &Secret) -> bool {
-    secret.expose().starts_with("client-")
+    VendorSecret::of(secret.expose()) == Some(VendorSecret::StatsigClientKey)
 }
 
-/// `readable` says which rules the key reads.
-fn warn_of_public_access(output: Output, readable: &str) {
-    output.note(&format!(
-        "warning: every user of your application can read a client key, and download {readable} with it, \
-         including the addresses and ids that they name"
-    ));
+/// Sends the request for a key with an imported secret.
+pub(super) async fn import_key(
+    client: &Client,
+    mut request: IssueKeyRequest,
+) -> Result<IssueKeyResponse, Error> {
+    /// An earlier leader would give a vendor's secret all rights.
+    const IMPORT_REVISION: u32 = 5;
+    if request.base.as_ref().is_some_and(|key| VendorSecret::of(&key.secret).is_some()) {
+        request.needs = IMPORT_REVISION;
+    }
+    client.issue_key_with(request).await
 }
 
 pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
@@ -170,6 +183,8 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             canary,
             job,
             public,
+            server,
+            history,
             no_history,
             validity,
             import,
@@ -180,7 +195,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             } else {
                 Kind::SdkKey
             })?;
-            let request = CreateKeyRequest {
+            let base = CreateKeyRequest {
                 project: environment.project.to_string(),
                 environment: environment.environment.to_string(),
                 secret: secret.expose().to_owned(),
@@ -196,49 +211,52 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
                 .then_some(KeyKind::Canary)
                 .or(job.then_some(KeyKind::Job))
                 .or(public.then_some(KeyKind::Public));
-            let created = if no_history {
-                client.issue_key_without_history(request, targets.clone(), kind.unwrap_or_default()).await
-            } else {
-                client.issue_key(request, targets.clone(), kind.unwrap_or_default()).await
+            let mut request = IssueKeyRequest::default();
+            request.base = Some(base);
+            request.targets.clone_from(&targets);
+            request.set_kind(kind.unwrap_or_default());
+            (request.server, request.history, request.no_history) = (server, history, no_history);
+            let created = match import.import {
+                Some(_) => import_key(client, request).await,
+                None => client.issue_key_with(request).await,
             };
-            let (key, warnings) =
-                created.map_err(|error| import.failed(error, &hint).hint_if_missing(&environment))?;
-            for warning in warnings {
+            let created = created
+                .map_err(|error| import.failed(error, &secret, &hint).hint_if_missing(&environment))?;
+            let is_public = public || created.kind() == KeyKind::Public;
+            let key = created.key.ok_or(Error::Malformed { missing: "key" })?;
+            for warning in created.warnings {
                 output.note(&format!("warning: {} ({})", clean(&warning.message), clean(&warning.rule)));
             }
             if import.import.is_none() {
                 output
                     .note(&format!("key {} of {environment}: its secret is shown this once", clean(&key.id)));
             } else {
-                let imported = Imported {
-                    secret: &secret,
-                    key: &key,
-                    targets: &targets,
-                    kind: kind_option(kind.as_ref()),
-                    no_history,
-                };
-                imported.warn(client, output).await;
+                mistakes::warn(&secret, &key, output);
             }
+            if is_public && !public {
+                output.note(
+                    "this is a client key of Statsig, so it is public: it gets values, and never the rules",
+                );
+            }
+            let targets = if targets.is_empty() && !created.targets.is_empty() {
+                output.note(&format!(
+                    "as at Unleash, it reads only the project {}",
+                    clean(&created.targets.join(", "))
+                ));
+                created.targets
+            } else {
+                targets
+            };
             let client_key = is_client_key(&secret);
-            if client_key && public {
+            if client_key && is_public {
                 output.note(&format!(
                     "hint: `meridian flag list {environment}` marks the flags that pages may not get"
                 ));
-            }
-            if client_key && !public {
-                let readable = if targets.is_empty() {
-                    format!("all rules of {environment}")
-                } else {
-                    format!("the rules of {} in {environment}", clean(&targets.join(", ")))
-                };
-                warn_of_public_access(output, &readable);
-                if targets.is_empty() || !job || !no_history {
-                    output.note(&format!(
-                        "hint: run `meridian key revoke {}`, and create a key with `--target NAME --job --no-history`: \
-                         it reads only that application's present rules, and its clients cannot revert a rollout",
-                        clean(&key.id)
-                    ));
-                }
+            } else if client_key {
+                output.note(
+                    "warning: every user of your application can read a client key, and download the rules with it, \
+                     including the addresses and ids that they name",
+                );
             }
             let secret = import.shown(&secret);
             output.show(&issued(IssuedKey { key, targets, secret, client_key, old: None }))
@@ -247,11 +265,13 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             let (project, environment) = environment.map(|name| name.parts()).unwrap_or_default();
             let asked = ListKeysRequest { project, environment };
             let keys = client.keys_with_targets(asked.clone()).await?;
-            let kinds = client.key_kinds(asked.clone()).await?;
-            let without_history = BTreeSet::from_iter(client.keys_without_history(asked).await?);
+            let rights = client.list_key_kinds(asked).await?;
+            let without_history = BTreeSet::from_iter(&rights.without_history);
+            let in_pages = BTreeSet::from_iter(&rights.in_pages);
             let keys = keys.into_iter().map(|(key, targets)| ListedKey {
-                kind: kind_option(kinds.get(&key.id)).unwrap_or("service"),
+                kind: kind_name(rights.kinds.get(&key.id).and_then(|kind| KeyKind::try_from(*kind).ok())),
                 no_history: without_history.contains(&key.id),
+                in_page: in_pages.contains(&key.id),
                 key,
                 targets,
             });
@@ -263,7 +283,7 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             output.show(&revoked(client.revoke_key(request).await?))
         }
         KeyCommand::Rotate { id, overlap, validity, import } => {
-            // Only the prefix and a warning depend on it, so a failure must not prevent the rotation.
+            // Only the prefix depends on it, so a failure must not prevent the rotation.
             let kinds = client.key_kinds(ListKeysRequest::default()).await.unwrap_or_default();
             let is_public = kinds.get(&id.to_string()) == Some(&KeyKind::Public);
             let keys = if is_public {
@@ -287,29 +307,20 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             };
             let hint = format!(
                 "it may have been rotated, and the new secret is lost: `meridian key list` shows whether there is a new \
-                 key; if so, revoke that one and rotate again. If {id} is about to end then, create another key"
+                 key; if so, revoke that one and rotate again with --expires. If {id} is about to end then, create another key"
             );
-            let (key, old) = client.rotate_key(request).await.map_err(|error| import.failed(error, &hint))?;
+            let (key, old) =
+                client.rotate_key(request).await.map_err(|error| import.failed(error, &secret, &hint))?;
             if import.import.is_none() {
                 let (new, old) = (clean(&key.id), clean(&old.id));
                 output.note(&format!("key {new} replaces {old}: its secret is shown this once"));
             } else {
-                let kind = kind_option(kinds.get(&old.id));
-                let without_history = client.keys_without_history(ListKeysRequest::default()).await;
-                let imported = Imported {
-                    secret: &secret,
-                    key: &key,
-                    targets: &targets_of(client, &key, &old).await,
-                    kind,
-                    no_history: without_history
-                        .is_ok_and(|ids| ids.contains(&old.id) || ids.contains(&key.id)),
-                };
-                imported.warn(client, output).await;
+                mistakes::warn(&secret, &key, output);
+            }
+            if key.expires_at_ms.is_some() {
+                output.note(&format!("it expires {}", until(now_ms(), key.expires_at_ms)));
             }
             let client_key = is_client_key(&secret);
-            if client_key && !is_public {
-                warn_of_public_access(output, &format!("all rules that key {} reads", clean(&old.id)));
-            }
             let secret = import.shown(&secret);
             output.show(&issued(IssuedKey { key, targets: Vec::new(), secret, client_key, old: Some(old) }))
         }
@@ -324,15 +335,31 @@ struct ListedKey {
     kind: &'static str,
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     no_history: bool,
+    /// It reads rules although it stands in a web page.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    in_page: bool,
 }
 
-/// The option that creates a key of this kind. A service's key needs none.
-fn kind_option(kind: Option<&KeyKind>) -> Option<&'static str> {
-    match kind? {
-        KeyKind::Canary => Some("canary"),
-        KeyKind::Job => Some("job"),
-        KeyKind::Public => Some("public"),
-        _ => None,
+impl ListedKey {
+    /// A public key reads no document, and so no history.
+    fn rights(&self) -> String {
+        let reach = if self.in_page {
+            ", in a page"
+        } else if self.no_history || self.kind == "public" {
+            ""
+        } else {
+            ", with history"
+        };
+        format!("{}{reach}", self.kind)
+    }
+}
+
+fn kind_name(kind: Option<KeyKind>) -> &'static str {
+    match kind {
+        Some(KeyKind::Canary) => "canary",
+        Some(KeyKind::Job) => "job",
+        Some(KeyKind::Public) => "public",
+        _ => "service",
     }
 }
 
@@ -342,14 +369,6 @@ async fn public_kind(client: &Client, project: String, environment: String) -> K
     let newest = client.releases(asked).await.ok().and_then(|mut page| page.releases.pop());
     let format = newest.and_then(|release| Format::from_proto(release.format));
     if format.is_none_or(Format::has_client_keys) { Kind::ClientKey } else { Kind::PublicKey }
-}
-
-/// The targets that a rotation has passed on. A follower may know only the old key.
-async fn targets_of(client: &Client, new: &SdkKey, old: &SdkKey) -> Vec<String> {
-    let asked = ListKeysRequest { project: new.project.clone(), environment: new.environment.clone() };
-    let keys = client.keys_with_targets(asked).await.unwrap_or_default();
-    let found = keys.into_iter().find(|(key, _)| key.id == new.id || key.id == old.id);
-    found.map(|(_, targets)| targets).unwrap_or_default()
 }
 
 fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {
@@ -365,7 +384,7 @@ fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {
             "TARGETS",
             |row, _| if row.item.targets.is_empty() { "-".to_owned() } else { row.item.targets.join(", ") },
         ),
-        ("KIND", |row, _| [row.item.kind, if row.item.no_history { ", no history" } else { "" }].concat()),
+        ("KIND", |row, _| row.item.rights()),
     ];
     list("keys", keys, COLUMNS)
 }
@@ -425,15 +444,15 @@ mod tests {
     #[test]
     fn key_output_matches_golden() {
         let used = |key, last_used_at_ms| WithLastUse {
-            item: ListedKey { key, targets: Vec::new(), kind: "job", no_history: false },
+            item: ListedKey { key, targets: Vec::new(), kind: "job", no_history: false, in_page: false },
             last_used_at_ms,
             last_use_complete: true,
         };
         check(
             &listed(vec![used(key(None), None), used(key(Some(NOW_MS + 90 * 86_400_000)), Some(NOW_MS))]),
             "ID                PREFIX      ENVIRONMENT  LABEL  CREATED  EXPIRES  LAST USED  TARGETS  KIND\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -        -          -        job\n\
-             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d   now        -        job\n",
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  -        -          -        job, with history\n\
+             9f86d081884c7d65  secret-A1…  shop/live    web    60s ago  in 90d   now        -        job, with history\n",
             &format!(
                 r#"{{"keys":[{{{FACTS},"expires_at_ms":null,"targets":[],"kind":"job","last_used_at_ms":null,"last_use_complete":true}},{{{FACTS},"expires_at_ms":1735776000000,"targets":[],"kind":"job","last_used_at_ms":{NOW_MS},"last_use_complete":true}}]}}"#
             ),

@@ -16,13 +16,13 @@ use meridian_client::proto::admin::{
     CreateEnvironmentRequest, CreateKeyRequest, ListKeysRequest, UseRolloutPolicyRequest,
 };
 use meridian_client::proto::admin_v2::amend_request::Amendment;
-use meridian_client::proto::admin_v2::{Origin, ResumeMirror};
+use meridian_client::proto::admin_v2::{IssueKeyRequest, Origin, ResumeMirror};
 use meridian_client::{Client, Error, Secret};
 use sha2::{Digest as _, Sha256};
 
 use self::source::{Source, SourceArgs};
 use super::environments::{self, Environment, amend};
-use super::keys::import_warnings::Imported;
+use super::keys::{import_key, mistakes};
 use super::publish::Accepted;
 use crate::error::{CommandError, Kind};
 use crate::exit::examples;
@@ -235,14 +235,18 @@ async fn import(
     if !keys.iter().any(|known| hash.starts_with(&known.id)) {
         let secret = key.expose().to_owned();
         let label = "the source's key".to_owned();
-        let request = CreateKeyRequest { project, environment, secret, label, ..CreateKeyRequest::default() };
-        let created = client
-            .create_key(request)
-            .await
-            .map_err(|error| CommandError::from(error).about("cannot import the key"))?;
-        Imported { secret: key, key: &created, targets: &[], kind: None, no_history: false }
-            .warn_for_mirror(client, output)
-            .await;
+        let mut request = IssueKeyRequest::default();
+        request.base =
+            Some(CreateKeyRequest { project, environment, secret, label, ..CreateKeyRequest::default() });
+        // Only a backend token can read the source.
+        request.server = true;
+        let created = import_key(client, request).await.map_err(|error| {
+            let hint = format!("leave out --import-key, and import it with `meridian key create {at} --server --import - < FILE`");
+            let is_invalid = matches!(error, Error::Invalid { .. });
+            let error = CommandError::from(error).about("cannot import the key");
+            if is_invalid { error.hint(hint) } else { error }
+        })?;
+        created.key.iter().for_each(|created| mistakes::warn(key, created, output));
     }
     Ok(())
 }

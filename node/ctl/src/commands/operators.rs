@@ -16,7 +16,7 @@ use super::keys::new_secret;
 use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
 use crate::exit::examples;
-use crate::flags::{Retry, Validity, or_empty, overlap};
+use crate::flags::{Retry, Validity, or_empty, overlap, rotated_lifetime};
 use crate::names::{self, EnvironmentName, Name};
 use crate::output::{Exit, Output};
 use crate::table::Column;
@@ -49,7 +49,11 @@ pub enum OperatorCommand {
         /// `pin remove`
         #[arg(long)]
         policy_only: bool,
-        /// Keep the expiry date when the token is rotated, and let the tokens that it creates expire with it
+        /// Let the holder extend the token by rotating it, and create tokens that outlast it. By default only an admin's
+        /// rotation extends a token
+        #[arg(long, conflicts_with = "not_renewable")]
+        renewable: bool,
+        /// Keep the expiry date even when an admin rotates the token
         #[arg(long)]
         not_renewable: bool,
         #[command(flatten)]
@@ -77,7 +81,7 @@ pub enum OperatorCommand {
         "MERIDIAN_TOKEN=$(meridian operator rotate)",
         "meridian operator rotate 9f86d081884c7d65 --overlap 10m --expires 90d > token"
     ))]
-    #[command(mut_arg("expires", |flag| flag.help(LIFETIME)))]
+    #[command(mut_arg("expires", rotated_lifetime))]
     Rotate {
         /// The old token's id, from `operator list` [default: the current token]
         id: Option<Name>,
@@ -114,10 +118,11 @@ impl From<Role> for admin::Role {
 
 pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Output) -> Result<(), Exit> {
     match command {
-        OperatorCommand::Create { name, role, projects, policy_only, not_renewable, validity } => {
+        OperatorCommand::Create { name, role, projects, policy_only, renewable, not_renewable, validity } => {
             let token = new_secret(Kind::OperatorToken)?;
             let mut request = IssueTokenRequest::default();
             request.policy_only = policy_only;
+            request.renewable = renewable;
             request.not_renewable = not_renewable;
             request.base = Some(CreateOperatorRequest {
                 name,
@@ -159,12 +164,18 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
                 request_id: String::new(),
             };
             let hint = "it may have been rotated, and the new token is lost: if `meridian operator list` \
-                        shows a new one, revoke it and rotate again before the old one expires";
+                        shows a new one, revoke it and rotate again with --expires, before the old one expires";
             let rotated = client.rotate_operator(request).await;
             let (operator, old) = rotated.map_err(|error| CommandError::hint_if_unknown(error, hint))?;
             let (new, old_id) = (clean(&operator.id), clean(&old.id));
             output.note(&format!("token {new} replaces {old_id}: it is shown this once"));
-            note_inherited_expiry(&validity, operator.expires_at_ms, output);
+            if let Some(end_ms) = operator.expires_at_ms {
+                let is_kept = validity.valid_for_ms().is_some_and(|asked_ms| {
+                    asked_ms == 0 || end_ms < operator.created_at_ms.saturating_add(asked_ms)
+                });
+                let why = if is_kept { ", because this rotation cannot extend it" } else { "" };
+                output.note(&format!("it expires {}{why}", until(now_ms(), Some(end_ms))));
+            }
             output.show(&issued(operator, token, Some(old)))
         }
     }

@@ -17,6 +17,9 @@ pub(super) fn text(document: &[u8]) -> Result<&str, String> {
         }
         [0x1f, 0x8b, ..] => "compressed with gzip: unpack it",
         [b'P', b'K', 3, 4, ..] => "a zip archive or an Office file: save it as plain text",
+        _ if document.contains(&0) && std::str::from_utf8(document).is_err() => {
+            "binary: publish it in base64, and decode it in `follow --check` or in your program"
+        }
         _ => {
             return std::str::from_utf8(document).map_err(|error| {
                 let at = error.valid_up_to();

@@ -84,6 +84,7 @@ mod tests {
                     targets: None,
                     kind: KeyKind::Service,
                     no_history: false,
+                    on_server: false,
                 },
             ] {
                 state.apply(Command::by_cluster("test", mutation, 1));

@@ -50,6 +50,7 @@ impl Operator {
             expires_at_ms: None,
             first_token: None,
             keeps_end: false,
+            is_extendable: false,
             signed_in: None,
         };
         Self { token: Arc::new(token), configured: true }
@@ -221,6 +222,7 @@ mod tests {
             expires_at_ms: None,
             first_token: None,
             keeps_end: false,
+            is_extendable: false,
             signed_in: None,
         })
     }

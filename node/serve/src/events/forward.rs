@@ -21,7 +21,6 @@ use super::Received;
 use super::metrics::{Metrics, Recipient};
 pub use super::spool::NoSpace;
 use super::spool::{Chunk, Spool, Tenant};
-use crate::observability::telemetry::with_causes;
 use crate::outbound;
 
 mod search;
@@ -155,7 +154,7 @@ pub(super) async fn post(
 ) -> Delivery {
     match request.header(reqwest::header::CONTENT_ENCODING, "gzip").send().await {
         Ok(response) => judge(response).await,
-        Err(error) => Delivery::Failed(with_causes(&error.without_url())),
+        Err(error) => Delivery::Failed(meridian_api::outbound::cause(error)),
     }
 }
 

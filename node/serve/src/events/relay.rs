@@ -23,7 +23,6 @@ use self::sums::{Sum, Usage};
 use super::Metrics;
 use super::metrics::Relayed;
 use crate::config::EventRelay;
-use crate::observability::telemetry::with_causes;
 use crate::outbound;
 
 pub(crate) mod sums;
@@ -196,7 +195,7 @@ impl Vendor {
         let request = self.client.post(format!("{}{path}", url.trim_end_matches('/')));
         let response =
             request.headers(headers.clone()).header(AUTHORIZATION, key).body(body.clone()).send().await;
-        let response = response.map_err(|error| with_causes(&error))?;
+        let response = response.map_err(meridian_api::outbound::cause)?;
         if is_web_page(&response) {
             return Err(A_WEB_PAGE.to_owned());
         }

@@ -299,7 +299,7 @@ impl DocumentEncoder {
             return Ok(None);
         }
         if self.takes_patch
-            && let Some(old) = visible.at_hand(client_version)
+            && let Some(old) = visible.patch_base(client_version)
         {
             let load = async { old.load(&*access.replica).await.ok().flatten() };
             // Boxed, so that this rare case does not enlarge every call.

@@ -38,6 +38,7 @@ impl Shop {
             targets: None,
             kind: meridian_model::KeyKind::Service,
             no_history: false,
+            on_server: false,
             valid_for_ms: None,
         });
     }
@@ -56,6 +57,7 @@ impl Shop {
             projects: projects.iter().map(|name| name.parse().unwrap()).collect(),
             valid_for_ms: None,
             ends_by_ms: None,
+            is_extendable: false,
         });
     }
 

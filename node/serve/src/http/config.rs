@@ -133,7 +133,11 @@ async fn version(call: &Call<'_>) -> Result<Response, Refusal> {
     };
     if visible.hides(version) {
         let text = format_args!("version {version} of {at} has been replaced, and this key reads no history");
-        return Err(Refusal::new(StatusCode::FORBIDDEN, text, "read `config`, or use another key"));
+        return Err(Refusal::new(
+            StatusCode::FORBIDDEN,
+            text,
+            "read `config`, or use a key from `meridian key create PROJECT/ENV --history`",
+        ));
     }
     let not_kept = || no_such_version(format_args!("version {version} of {at} is not kept here"));
     let kept = visible.kept(version).await.map_err(AccessError::from)?.ok_or_else(not_kept)?;

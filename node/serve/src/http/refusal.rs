@@ -32,6 +32,8 @@ struct Inner {
 
 const MAKE_A_KEY: &str = "make a key with `meridian key create`, or ask for a new token";
 
+const RENEW_AGENT: &str = "give the agent a valid key";
+
 const EVALUATE: &str =
     "use an SDK for browsers or phones, or make a key with `meridian key create` without `--public`";
 
@@ -75,6 +77,7 @@ impl Refusal {
         let text = format!("403: {denied}");
         let (hint, reason) = match denied {
             DeniedError::OnlyEvaluates => (EVALUATE, Reason::Scope),
+            DeniedError::AgentRefused => (RENEW_AGENT, Reason::Scope),
             DeniedError::NotTheAgentsKey => {
                 ("send the agent's key, or ask a node or an edge", Reason::Unknown)
             }
@@ -165,6 +168,7 @@ impl From<DeniedError> for Refusal {
                 (StatusCode::FORBIDDEN, "send the agent's key, or start another agent with this key")
             }
             DeniedError::OnlyEvaluates => (StatusCode::FORBIDDEN, EVALUATE),
+            DeniedError::AgentRefused => (StatusCode::FORBIDDEN, RENEW_AGENT),
             DeniedError::Permission(_) => {
                 (StatusCode::FORBIDDEN, "ask an admin for a token that is for this project")
             }

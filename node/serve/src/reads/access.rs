@@ -156,7 +156,7 @@ impl Access {
     pub(crate) fn sender_of(&self, reader: &Reader) -> Sender {
         let view = self.replica.catalog().view();
         let key = reader.holder.still_reads(&reader.environment, &view.directory).ok().flatten();
-        let is_of_page = key.is_some_and(|key| key.kind == KeyKind::Job && key.no_history);
+        let is_of_page = key.is_some_and(SdkKey::is_in_page);
         if is_of_page || matches!(reader.holder, Holder::PublicKey(_)) {
             Sender::ClientSide
         } else {

@@ -203,10 +203,15 @@ impl<'a> Visible<'a> {
 
     /// Like [`Self::kept`], but `None` for a payload that would have to be made.
     pub(crate) fn at_hand(&self, version: Version) -> Option<PastRelease> {
+        if self.hides(version) { None } else { self.patch_base(version) }
+    }
+
+    /// Like [`Self::at_hand`], also for a key without history. A patch has only content of the served release.
+    pub(crate) fn patch_base(&self, version: Version) -> Option<PastRelease> {
         if let Some(served) = self.served().filter(|served| served.release.version == version) {
             return Some(PastRelease::InMemory(served.clone()));
         }
-        let release = self.release(version)?;
+        let release = self.directory().release(self.at, version)?;
         Some(match &self.bound {
             None => PastRelease::Whole(release.clone()),
             Some(bound) => {

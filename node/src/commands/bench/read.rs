@@ -221,7 +221,6 @@ pub(super) async fn targets(options: &Options, connections: u16) -> anyhow::Resu
 
 /// Resolves an endpoint to its first address.
 async fn target(options: &Options, endpoint: &Endpoint) -> anyhow::Result<Target> {
-    let endpoint = &options.find_scheme(endpoint.clone()).await?;
     let mut found =
         lookup_host(endpoint.authority()).await.with_context(|| format!("cannot look up {endpoint}"))?;
     let Some(address) = found.next() else { bail!("{endpoint} has no address") };

@@ -42,6 +42,10 @@ fn init_with_three_regions_has_no_warnings() {
             "https://[2001:db8::3]:7500"
         ])
     );
+    for (region, endpoints) in output["agents"].as_object().unwrap() {
+        let endpoints = endpoints.as_str().unwrap();
+        assert!(endpoints.starts_with(&format!("{region}=https://")) && endpoints.matches('=').count() == 3);
+    }
     let third = config(&output, 2);
     assert_eq!((third.node_id, third.region.as_str(), third.insecure), (3, "ap-south", false));
     assert_eq!(

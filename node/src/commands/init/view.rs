@@ -1,5 +1,6 @@
 //! The output of `meridian init`: the tokens and the next steps.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Write as _;
 
 use meridian_ctl::shell_word;
@@ -26,7 +27,8 @@ pub(super) fn json(cluster: &Cluster) -> String {
         "cluster_id": cluster.id.as_str(),
         "operator_token": cluster.operator_token,
         "join_token": cluster.join_token,
-        "endpoints": cluster.endpoints(),
+        "endpoints": cluster.args.nodes.iter().map(|site| cluster.address(site)).collect::<Vec<_>>(),
+        "agents": cluster.regions().map(|region| (region, cluster.endpoints_from(region))).collect::<BTreeMap<_, _>>(),
         "ca_file": shown(folder.authority().certificate),
         "client_certificate_file": shown(folder.client().certificate),
         "client_key_file": shown(folder.client().key),
@@ -85,7 +87,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
   export MERIDIAN_ENDPOINTS={}
   export MERIDIAN_TOKEN=…   # the operator token
 ",
-        shell_word(&cluster.endpoints().join(","))
+        shell_word(&cluster.labelled(cluster.args.nodes.iter()))
     );
     if cluster.made_certificates() {
         let _ = writeln!(text, "  export MERIDIAN_CA={}", path_word(&folder.authority().certificate));
@@ -102,9 +104,19 @@ pub(super) fn text(cluster: &Cluster) -> String {
 To keep these variables and the token for other shells, which then add --context {0}:
   meridian context set {0}
 
-Keep this directory, because `meridian init --add` writes further nodes from it.",
+Give each agent the settings of its own region, so that it gets a rollout in that region's stage:
+",
         cluster.id
     );
+    for region in cluster.regions() {
+        let endpoints = cluster.endpoints_from(region);
+        let _ = writeln!(
+            text,
+            "  meridian agent --region {region} --endpoints {} --cache-dir DIR",
+            shell_word(&endpoints)
+        );
+    }
+    text.push_str("\nKeep this directory, because `meridian init --add` writes further nodes from it.");
     if cluster.made_certificates() {
         let _ = write!(
             text,
@@ -126,8 +138,22 @@ impl Cluster {
         !self.args.no_tls && !self.args.own_certificates
     }
 
-    fn endpoints(&self) -> Vec<String> {
-        let scheme = if self.args.no_tls { "http" } else { "https" };
-        self.args.nodes.iter().map(|site| format!("{scheme}://{}", site.grpc())).collect()
+    fn address(&self, site: &Site) -> String {
+        format!("{}://{}", if self.args.no_tls { "http" } else { "https" }, site.grpc())
+    }
+
+    fn labelled<'a>(&self, sites: impl Iterator<Item = &'a Site>) -> String {
+        sites.map(|site| format!("{}={}", site.region, self.address(site))).collect::<Vec<_>>().join(",")
+    }
+
+    fn regions(&self) -> impl Iterator<Item = &str> {
+        self.args.nodes.iter().map(|site| site.region.as_str()).collect::<BTreeSet<_>>().into_iter()
+    }
+
+    /// All endpoints, with those of this region first, because a client without `--region` takes the first label for its own.
+    fn endpoints_from(&self, region: &str) -> String {
+        let (own, others): (Vec<_>, Vec<_>) =
+            self.args.nodes.iter().partition(|site| site.region.as_str() == region);
+        self.labelled(own.into_iter().chain(others))
     }
 }

@@ -65,8 +65,10 @@ pub struct Operator {
     pub expires_at_ms: Option<u64>,
     /// The token from which this one comes by rotations since state version 4.
     pub first_token: Option<KeyId>,
-    /// No rotation moves the expiry to a later time.
+    /// Its holder cannot move the expiry to a later time.
     pub keeps_end: bool,
+    /// An admin's rotation can. From state version 9 on.
+    pub is_extendable: bool,
     pub signed_in: Option<Arc<SignedIn>>,
 }
 
@@ -170,6 +172,7 @@ mod tests {
             expires_at_ms: None,
             first_token: None,
             keeps_end: false,
+            is_extendable: false,
             signed_in: None,
         };
         let check = |operator: &Operator, role, project, expected| {

@@ -133,6 +133,7 @@ impl State {
                 targets,
                 kind,
                 no_history,
+                ..
             } => {
                 let terms = joined([if *no_history { "no history" } else { "" }, &validity(*valid_for_ms)]);
                 let detail = key_detail(environment, prefix, &terms, targets.as_ref(), *kind, label);
@@ -152,6 +153,7 @@ impl State {
                 narrowing,
                 valid_for_ms,
                 ends_by_ms,
+                ..
             } => {
                 let who = operator_detail(*role, prefix, name, projects, narrowing);
                 let renewal = if ends_by_ms.is_some() { "not renewable" } else { "" };

@@ -150,6 +150,7 @@ impl State {
         &mut self,
         id: KeyId,
         successor: Successor,
+        moves_end: bool,
         changes: &mut Changes,
     ) -> Result<Outcome, Refusal> {
         let old = self.require_operator(id)?;
@@ -158,7 +159,8 @@ impl State {
         if ends_at_ms.is_some() {
             self.ensure_capacity_for(&old, changes)?;
         }
-        let kept_end_ms = if old.keeps_end { old.expires_at_ms } else { None };
+        let kept_end_ms =
+            if old.keeps_end && !(moves_end && old.is_extendable) { old.expires_at_ms } else { None };
         let new = Operator {
             hash: successor.hash,
             expires_at_ms: successor.expires_at_ms().into_iter().chain(kept_end_ms).min(),

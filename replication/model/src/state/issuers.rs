@@ -209,6 +209,7 @@ impl State {
             expires_at_ms: Some(time_ms.saturating_add(issuer.valid_for_ms)),
             first_token: None,
             keeps_end: true,
+            is_extendable: false,
             signed_in: Some(Arc::new(signed_in)),
         };
         self.create_operator(operator, changes)

@@ -168,6 +168,7 @@ pub(crate) fn key_row(key: &SdkKey) -> Vec<u8> {
         targets: key.target_names().to_vec(),
         kind: key.kind as u32,
         no_history: key.no_history,
+        on_server: key.on_server,
         replaces: super::facts::optional_bytes(key.replaces.map(|id| id.0)),
         earlier: key.earlier.iter().map(|id| id.0.to_vec().into()).collect(),
     }
@@ -185,6 +186,7 @@ pub(crate) fn read_key_row(hash: KeyHash, row: &[u8]) -> Result<SdkKey, DecodeEr
         targets: targets_from_proto(row.targets)?,
         kind: super::rollouts::nth(&KeyKind::ALL, row.kind, "kind")?,
         no_history: row.no_history,
+        on_server: row.on_server,
         replaces: super::facts::optional_array(&row.replaces, "replaces")?.map(KeyId),
         earlier: earlier.collect::<Result<_, _>>()?,
         created_at_ms: row.created_at_ms,
@@ -203,6 +205,7 @@ pub(crate) fn operator_row(operator: &Operator) -> Vec<u8> {
         expires_at_ms: operator.expires_at_ms,
         first_token: optional_bytes(operator.first_token.map(|id| id.0)),
         keeps_end: operator.keeps_end,
+        is_extendable: operator.is_extendable,
         signed_in: operator.signed_in.as_deref().map(signed_in_to_proto),
     }
     .encode_to_vec()
@@ -217,6 +220,7 @@ pub(crate) fn read_operator_row(hash: KeyHash, row: &[u8]) -> Result<Operator, D
         narrowing: narrowing_from_proto(row.narrowing, &row.projects)?,
         first_token: optional_array(&row.first_token, "first_token")?.map(KeyId),
         keeps_end: row.keeps_end,
+        is_extendable: row.is_extendable,
         signed_in: row.signed_in.map(signed_in_from_proto).transpose()?.map(Arc::new),
         name: row.name,
         prefix: row.prefix,

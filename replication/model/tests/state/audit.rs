@@ -137,6 +137,7 @@ fn audit_detail_keeps_facts_despite_long_texts() {
             targets: None,
             kind: meridian_model::KeyKind::Service,
             no_history: false,
+            on_server: false,
             valid_for_ms,
         },
         &["visible-… of shop/live", "valid for 8 ms"],
@@ -156,6 +157,7 @@ fn audit_detail_keeps_facts_despite_long_texts() {
             narrowing: Default::default(),
             valid_for_ms,
             ends_by_ms: None,
+            is_extendable: false,
         },
         &["admin in 1 project", "visible-…", "valid for 8 ms", "; shop"],
     );

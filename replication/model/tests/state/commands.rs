@@ -82,16 +82,17 @@ fn mutation() -> impl Strategy<Value = Mutation> {
             targets: meridian_model::Targets::new(["web", "ios"].into_iter().take(n)).ok(),
             kind: meridian_model::KeyKind::ALL[usize::from(hash.0[0]) % 4],
             no_history: hash.0[0] % 3 == 2,
+            on_server: hash.0[0] % 12 == 2,
         }),
         2 => (id(), hash(), 0..3_000u64, soon()).prop_map(|(id, hash, overlap_ms, valid_for_ms)| {
             Mutation::RotateKey { id, hash, prefix: "secret-b".into(), overlap_ms, valid_for_ms }
         }),
         1 => id().prop_map(|id| Mutation::RevokeKey { id }),
         2 => (hash(), role, projects, soon()).prop_map(|(hash, role, projects, valid_for_ms)| {
-            Mutation::CreateOperator { hash, prefix: "token-aa".into(), name: "ada".into(), role, projects, narrowing: Default::default(), valid_for_ms, ends_by_ms: None }
+            Mutation::CreateOperator { hash, prefix: "token-aa".into(), name: "ada".into(), role, projects, narrowing: Default::default(), valid_for_ms, ends_by_ms: None, is_extendable: false }
         }),
         2 => (id(), hash(), 0..3_000u64, soon()).prop_map(|(id, hash, overlap_ms, valid_for_ms)| {
-            Mutation::RotateOperator { id, hash, prefix: "token-bb".into(), overlap_ms, valid_for_ms }
+            Mutation::RotateOperator { id, hash, prefix: "token-bb".into(), overlap_ms, valid_for_ms, moves_end: hash.0[0] % 4 == 1 }
         }),
         1 => id().prop_map(|id| Mutation::RevokeOperator { id }),
         2 => (id(), soon()).prop_map(|(id, valid_for_ms)| Mutation::Reinstate { id, valid_for_ms }),

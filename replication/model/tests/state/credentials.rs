@@ -154,6 +154,7 @@ fn mass_expiry_spreads_over_ticks() {
             narrowing: Default::default(),
             valid_for_ms: Some(10),
             ends_by_ms: None,
+            is_extendable: false,
         });
     }
     cluster.create(&shop());
@@ -245,6 +246,7 @@ fn narrow_token_keeps_its_row_kind_through_rotation_and_expiry() {
         narrowing: narrowing.clone(),
         valid_for_ms: None,
         ends_by_ms: None,
+        is_extendable: false,
     };
     assert_eq!(create.state_version(), 4);
     cluster.done(create);

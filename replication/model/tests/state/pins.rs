@@ -325,6 +325,7 @@ fn rotated_token_keeps_its_principal() {
     for (old, new) in [(1, 2), (2, 3)] {
         let prefix = String::new();
         cluster.done(Mutation::RotateOperator {
+            moves_end: false,
             id: id(old),
             hash: hash(new),
             prefix,

@@ -56,6 +56,8 @@ const FEATURES: &[Feature] = &[
     (7, "a policy whose stops skip the stages", |it| it.policies().any(|(_, policy)| policy.stops_now)),
     (8, "a release that records a stop", |it| has_release(it, |made| !made.actions.is_empty())),
     (8, "a release that records its stages", |it| has_release(it, |made| made.is_staged)),
+    (9, "a job's key on a server", |it| it.keys().any(|key| key.on_server)),
+    (9, "a token that an admin can extend", |it| it.operators().any(|token| token.is_extendable)),
     (9, "a pin of a list without a source", |it| {
         let mut pinnings = it.pinnings().filter(|(_, pinning)| pinning.source.is_none());
         it.state_version() >= 9 && pinnings.any(|(at, _)| it.pins(at).any(|(_, pin)| pin.is_of_list()))

@@ -29,7 +29,7 @@ run "clients_come_to_the_nearest_region_that_serves" {
     error_message = "no CDN without a certificate"
   }
   assert {
-    condition     = output.agent_endpoints == "us-east-1=https://east.example.com:443"
+    condition     = output.agent_endpoints == "us-east-1=https://east.example.com:443" && output.agents["us-east-1"].MERIDIAN_ENDPOINTS == output.agent_endpoints
     error_message = "agents get each region that has a name"
   }
 }

@@ -12,7 +12,7 @@ use tonic::Status;
 
 use crate::admin::caller::Caller;
 use crate::admin::events::known_project;
-use crate::admin::operators::{Terms, create_operator, each_operator, sees_token};
+use crate::admin::operators::{Renewal, Terms, create_operator, each_operator, sees_token};
 use crate::wire;
 
 pub(super) async fn issue_token(
@@ -20,9 +20,16 @@ pub(super) async fn issue_token(
     request: IssueTokenRequest,
 ) -> Result<IssueTokenResponse, Status> {
     let mut operator = DescribedOperator::default();
-    let terms = Terms { is_policy_only: request.policy_only, keeps_end: request.not_renewable };
+    let renewal = match (request.renewable, request.not_renewable) {
+        (true, true) => return Err(Status::invalid_argument("set renewable or not_renewable, not both")),
+        (true, false) => Renewal::Holder,
+        (false, true) => Renewal::Nobody,
+        (false, false) => Renewal::Admin,
+    };
+    let terms = Terms { is_policy_only: request.policy_only, renewal };
     operator.base = create_operator(caller, request.base.unwrap_or_default(), terms).await?.operator;
-    operator.not_renewable = terms.keeps_end || caller.operator.token().keeps_end;
+    operator.not_renewable = renewal != Renewal::Holder
+        && operator.base.as_ref().is_some_and(|token| token.expires_at_ms.is_some());
     operator.policy_only = request.policy_only;
     let mut response = IssueTokenResponse::default();
     response.operator = Some(operator);

@@ -120,6 +120,7 @@ impl Keys {
             targets: None,
             kind: KeyKind::Service,
             no_history: false,
+            on_server: false,
         });
     }
 

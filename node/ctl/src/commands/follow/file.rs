@@ -29,8 +29,8 @@ pub(super) struct FollowedFile {
     pub(super) path: PathBuf,
     /// The record of another environment does not count, because its content is wrong here.
     environment: String,
-    /// This follower's own directory inside `--state-dir`.
-    state: Option<PathBuf>,
+    /// This follower's own directory inside the state directory.
+    state: PathBuf,
     mode: Option<u32>,
     /// From the last time that the file was there.
     attributes: Option<Attributes>,
@@ -39,6 +39,12 @@ pub(super) struct FollowedFile {
     /// Keeps a lasting condition from being told with each version.
     last_warning: String,
     output: Output,
+}
+
+#[derive(Debug)]
+pub(super) enum OpenError {
+    File(io::Error),
+    State(io::Error),
 }
 
 /// What the file last got from the cluster. It tells an edit from an older version, also after a restart.
@@ -83,36 +89,39 @@ impl FollowedFile {
     pub(super) fn open(
         path: &Path,
         environment: &EnvironmentName,
+        state_dir: &Path,
         mode: Option<u32>,
         output: Output,
-    ) -> io::Result<Self> {
-        let given = std::path::absolute(path)?;
+    ) -> Result<Self, OpenError> {
+        let given = std::path::absolute(path).map_err(OpenError::File)?;
+        let path = resolved(&given).map_err(OpenError::File)?;
+        tempfile::tempfile_in(directory_of(&path)).map_err(OpenError::File)?;
+        let environment = environment.to_string();
+        let state =
+            side_files::move_into(state_dir, &environment, &given, &path).map_err(OpenError::State)?;
         let mut file = Self {
-            path: given.clone(),
+            path,
             given,
-            environment: environment.to_string(),
-            state: None,
+            environment,
+            state,
             mode,
             attributes: None,
             is_changed: false,
             last_warning: String::new(),
             output,
         };
-        if let (Some(_), Some(mode)) = (file.read()?, mode) {
-            fs::set_permissions(&file.path, Permissions::from_mode(mode))?;
-        }
-        file.attributes = file.attributes.take().or_else(|| Attributes::of(&file.side(Side::Previous)));
-        file.stage(b"")?;
-        // A crash during a reload leaves it behind.
-        absent_as_none(fs::remove_file(file.rollback_path()))?;
+        file.prepare().map_err(OpenError::File)?;
         Ok(file)
     }
 
-    /// Fails if the directory cannot be written.
-    pub(super) fn keep_state_in(&mut self, state_dir: &Path) -> io::Result<()> {
-        self.state = Some(side_files::move_into(state_dir, &self.environment, &self.given, &self.path)?);
+    fn prepare(&mut self) -> io::Result<()> {
+        if let (Some(_), Some(mode)) = (self.read()?, self.mode) {
+            fs::set_permissions(&self.path, Permissions::from_mode(mode))?;
+        }
         self.attributes = self.attributes.take().or_else(|| Attributes::of(&self.side(Side::Previous)));
-        Ok(())
+        self.stage(b"")?;
+        // A crash during a reload leaves it behind.
+        absent_as_none(fs::remove_file(self.rollback_path())).map(drop)
     }
 
     /// Looks at the file anew, because its links and attributes may have changed too.
@@ -172,6 +181,12 @@ impl FollowedFile {
         let Some(rollback) = replacement.rollback else { return Ok(()) };
         self.save_edit(&fs::read(&rollback)?, Side::EditedDuringReload)?;
         self.move_in(&rollback)
+    }
+
+    /// Undoes the [`Self::replace`] that has created the file.
+    pub(super) fn remove(&mut self) -> io::Result<()> {
+        absent_as_none(fs::remove_file(&self.path))?;
+        self.reloaded()
     }
 
     /// The file's content, unless this command has written it. Without a record, an older version passes for an edit.
@@ -265,7 +280,7 @@ impl FollowedFile {
     }
 
     fn side(&self, side: Side) -> PathBuf {
-        side.path(&self.path, self.state.as_deref())
+        self.state.join(side.name())
     }
 
     /// It is hidden and has another ending, so that no pattern of the program includes it during the reload.
@@ -338,8 +353,10 @@ mod tests {
     use super::*;
     use crate::view::OutputFormat;
 
-    fn open(path: &Path, mode: Option<u32>) -> io::Result<FollowedFile> {
-        FollowedFile::open(path, &"shop/live".parse().unwrap(), mode, Output::new(OutputFormat::Text))
+    /// Its state directory is `state` in the test's directory.
+    fn open(directory: &Path, name: &str, mode: Option<u32>) -> Result<FollowedFile, OpenError> {
+        let (environment, output) = ("shop/live".parse().unwrap(), Output::new(OutputFormat::Text));
+        FollowedFile::open(&directory.join(name), &environment, &directory.join("state"), mode, output)
     }
 
     fn write(file: &mut FollowedFile, content: &[u8]) {
@@ -352,29 +369,30 @@ mod tests {
     #[test]
     fn follow_file_behind_link_keeps_link_and_mode() {
         let directory = tempfile::tempdir().unwrap();
-        let at = |name| directory.path().join(name);
-        let seen = |name| (fs::read(at(name)).unwrap(), fs::metadata(at(name)).unwrap().mode() & 0o777);
+        let at = |name: &str| directory.path().join(name);
+        let seen = |name: &str| (fs::read(at(name)).unwrap(), fs::metadata(at(name)).unwrap().mode() & 0o777);
         fs::write(at("app.json"), "1").unwrap();
         fs::set_permissions(at("app.json"), Permissions::from_mode(0o660)).unwrap();
         std::os::unix::fs::symlink("app.json", at("link")).unwrap();
-        let mut file = open(&at("link"), None).unwrap();
+        let mut file = open(directory.path(), "link", None).unwrap();
         write(&mut file, b"2");
-        assert_eq!([seen("app.json"), seen("app.json.previous")], [("2".into(), 0o660), ("1".into(), 0o660)]);
-        assert_eq!(seen("app.json.edited"), ("1".into(), 0o660));
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 4);
+        let copy = |side| seen(file.side(side).to_str().unwrap());
+        assert_eq!([seen("app.json"), copy(Side::Previous)], [("2".into(), 0o660), ("1".into(), 0o660)]);
+        assert_eq!(copy(Side::Edited), ("1".into(), 0o660));
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 3);
         fs::remove_file(at("app.json")).unwrap();
         write(&mut file, b"3");
         assert_eq!(seen("app.json"), ("3".into(), 0o660));
         assert!(at("link").is_symlink());
 
-        write(&mut open(&at("new"), Some(0o440)).unwrap(), b"3");
+        write(&mut open(directory.path(), "new", Some(0o440)).unwrap(), b"3");
         assert_eq!(seen("new"), ("3".into(), 0o440));
-        assert!(["", "missing/app.json"].iter().all(|name| open(&at(name), None).is_err()));
+        assert!(["", "missing/app.json"].iter().all(|name| open(directory.path(), name, None).is_err()));
     }
 
     #[test]
     fn follow_moves_the_files_of_released_versions_into_a_state_directory() {
-        let [directory, state] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+        let directory = tempfile::tempdir().unwrap();
         let at = |name: &str| directory.path().join(name);
         let names = [
             "app.previous",
@@ -386,20 +404,16 @@ mod tests {
         ];
         names.iter().for_each(|name| fs::write(at(name), name).unwrap());
         fs::write(at(".app.version"), "shop/live 7 abc\nseven").unwrap();
-        let in_state = |name: &str| {
-            let mut file = open(&at(name), None).unwrap();
-            file.keep_state_in(state.path()).unwrap();
-            file
-        };
+        let in_state = |name: &str| open(directory.path(), name, None).unwrap();
         let file = in_state("app");
-        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 0);
+        assert_eq!(fs::read_dir(directory.path()).unwrap().count(), 1);
         assert_eq!(
             file.installed().unwrap().map(|last| (last.version, last.content)),
             Some((7, "seven".into()))
         );
         assert_eq!(file.fallback().unwrap(), Some("app.previous".into()));
         assert!(file.awaits_reload());
-        assert_eq!(fs::read_dir(file.state.unwrap()).unwrap().count(), names.len() + 1);
+        assert_eq!(fs::read_dir(&file.state).unwrap().count(), names.len() + 1);
 
         fs::create_dir(at("other")).unwrap();
         assert!(in_state("other/app").installed().unwrap().is_none(), "each follower has its own record");
@@ -414,7 +428,7 @@ mod tests {
         if let Err(error) = setxattr(&path, "user.team", b"shop", XattrFlags::empty()) {
             return meridian_testing::skip(&format!("this file system has no extended attributes: {error}"));
         }
-        write(&mut open(&path, None).unwrap(), b"2");
+        write(&mut open(directory.path(), "app.json", None).unwrap(), b"2");
         let mut value = [0; 4];
         getxattr(&path, "user.team", &mut value[..]).unwrap();
         assert_eq!(&value, b"shop");

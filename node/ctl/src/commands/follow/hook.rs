@@ -7,6 +7,9 @@ use crate::output::Output;
 use crate::shell::{self, Ended, Failure};
 use crate::text::{clean, millis, span};
 
+/// Stands for the path of the file in a command.
+pub(super) const PLACEHOLDER: &str = "{}";
+
 /// The words with which programs mark the line about a mistake, the gravest first.
 const MARKERS: [&str; 4] = ["emerg", "fatal", "alert", "error"];
 
@@ -19,7 +22,7 @@ pub(super) async fn run(
     log: Output,
 ) -> Result<(), String> {
     let Some(command) = command else { return Ok(()) };
-    Err(match shell::run(name, command, &["{}"], &[file.as_os_str()], limit).await {
+    Err(match shell::run(name, command, &[PLACEHOLDER], &[file.as_os_str()], limit).await {
         Ok(ended) if ended.status.success() => return Ok(()),
         Ok(ended) => {
             if ended.output.contains('\n') {

@@ -1,7 +1,8 @@
 //! Brings the file and the program to a version, and keeps them there.
 //!
 //! - A version gets one check and one reload. If either fails, the file stays at the old content or goes back to it.
-//! - If that fails too, the host is at fault and not the version.
+//! - A check without `{}` can only judge the installed file, so it runs between the replacement and the reload.
+//! - If the old content fails too, the host is at fault and not the version.
 //! - What a reload leaves in the file stays there until the next version.
 //! - A later edit is restored, or kept with `--keep-edits`.
 //!
@@ -14,8 +15,9 @@ use meridian_client::Config;
 use serde::Serialize;
 use tempfile::TempPath;
 
-use super::file::{FollowedFile, says_the_same};
-use super::{Follow, hook};
+use super::Follow;
+use super::file::{FollowedFile, Replacement, says_the_same};
+use super::hook::{self, PLACEHOLDER};
 use crate::output::Output;
 
 const OLD_TOO: &str = "; it fails with the old file too";
@@ -303,7 +305,11 @@ impl<'a> Installer<'a> {
         old: Option<&[u8]>,
         config: &Config,
     ) -> io::Result<InstallOutcome> {
+        let has_old_loaded = !self.file.awaits_reload() && self.file.read()?.as_deref() == old;
         let replacement = self.file.replace(staged, old)?;
+        if let Err(reason) = self.check_installed().await {
+            return self.uninstall(replacement, old, has_old_loaded, reason).await;
+        }
         let Err(mut reason) = self.reload(&replacement.content).await? else {
             self.file.record_installed(config, &replacement.content)?;
             return Ok(InstallOutcome::Applied);
@@ -315,6 +321,33 @@ impl<'a> Installer<'a> {
             return Ok(InstallOutcome::RejectedLikeOld(reason + OLD_TOO));
         }
         Ok(InstallOutcome::Rejected(reason))
+    }
+
+    /// Takes back a file that has failed its check, and that the program has not been told to load.
+    async fn uninstall(
+        &mut self,
+        replacement: Replacement,
+        old: Option<&[u8]>,
+        has_old_loaded: bool,
+        reason: String,
+    ) -> io::Result<InstallOutcome> {
+        let Some(old) = old else {
+            self.file.remove()?;
+            return Ok(self.rejected_first(reason));
+        };
+        self.expected = Expected::Content(old.to_vec());
+        self.file.restore(replacement)?;
+        let old_fails = self.check_installed().await.is_err();
+        if has_old_loaded {
+            self.file.reloaded()?;
+        } else if !old_fails && let Err(why) = self.reload(old).await? {
+            self.output.warn(&format!("the program may not have {}: {why}", self.args.file.display()));
+        }
+        Ok(if old_fails {
+            InstallOutcome::RejectedLikeOld(reason + OLD_TOO)
+        } else {
+            InstallOutcome::Rejected(reason)
+        })
     }
 
     /// Has the program load the `content` that the file has just got. The inner error is the command's.
@@ -339,7 +372,14 @@ impl<'a> Installer<'a> {
         Ok(ran)
     }
 
+    /// Runs a check that takes the path of a version.
     async fn check(&self, path: &Path) -> Result<(), String> {
-        hook::run("check", self.args.check.as_deref(), path, self.args.check_timeout, self.output).await
+        let check = self.args.check.as_deref().filter(|check| check.contains(PLACEHOLDER));
+        hook::run("check", check, path, self.args.check_timeout, self.output).await
+    }
+
+    async fn check_installed(&self) -> Result<(), String> {
+        let check = self.args.check.as_deref().filter(|check| !check.contains(PLACEHOLDER));
+        hook::run("check", check, &self.file.path, self.args.check_timeout, self.output).await
     }
 }

@@ -1,5 +1,7 @@
-//! Where `follow` keeps its copies and records of a file: in a state directory, or else beside the file.
+//! Where `follow` keeps its copies and records of a file: in a state directory, because a program may load all that
+//! lies beside the file.
 
+use std::env;
 use std::ffi::OsString;
 use std::fs::{self, DirBuilder, File};
 use std::io;
@@ -24,7 +26,7 @@ pub(super) enum Side {
 }
 
 impl Side {
-    /// What stands before the file's name, and after it behind a dot. The latter is also the name in a state directory.
+    /// What stood before the file's name and after it, when 0.6.0 kept it beside the file. The latter is its name today.
     fn affixes(self) -> (&'static str, &'static str) {
         match self {
             Self::Previous => ("", "previous"),
@@ -35,10 +37,17 @@ impl Side {
         }
     }
 
-    pub(super) fn path(self, file: &Path, state: Option<&Path>) -> PathBuf {
-        let (prefix, name) = self.affixes();
-        state.map_or_else(|| beside(file, prefix, name), |directory| directory.join(name))
+    pub(super) fn name(self) -> &'static str {
+        self.affixes().1
     }
+}
+
+/// The directory that systemd gives a service, or else that of the XDG Base Directory Specification.
+pub(super) fn standard_directory() -> Option<PathBuf> {
+    let absolute = |name| env::var_os(name).map(PathBuf::from).filter(|path| path.is_absolute());
+    let of_user = || absolute("XDG_STATE_HOME").or_else(|| Some(absolute("HOME")?.join(".local/state")));
+    let of_service = absolute("STATE_DIRECTORY").and_then(|paths| env::split_paths(&paths).next());
+    of_service.or_else(|| Some(of_user()?.join("meridian/follow")))
 }
 
 pub(super) fn beside(file: &Path, prefix: &str, suffix: &str) -> PathBuf {

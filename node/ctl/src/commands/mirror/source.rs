@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use flate2::read::MultiGzDecoder;
-use meridian_api::provider::root_cause;
+use meridian_api::outbound;
 use meridian_client::Secret;
 use meridian_client::proto::admin_v2::{MirrorSource, MirrorState};
 use meridian_client::proto::formats::MAX_LARGE_DOCUMENT_BYTES;
@@ -139,9 +139,12 @@ impl Source {
             }
             _ => attempt.stop(),
         });
-        let mut builder = Client::builder().redirect(same_origin).referer(false);
+        let mut builder = outbound::builder().redirect(same_origin).referer(false);
         builder = builder.connect_timeout(SILENCE).read_timeout(SILENCE).timeout(TIMEOUT);
-        builder = builder.user_agent(concat!("meridian/", env!("CARGO_PKG_VERSION")));
+        if url.scheme() == "grpc" {
+            // A proxy for HTTP does not pass on HTTP/2 in plaintext.
+            builder = builder.no_proxy();
+        }
         if url.scheme().starts_with("grpc") {
             builder = builder.http2_prior_knowledge();
         }
@@ -156,7 +159,7 @@ impl Source {
             builder = builder.tls_certs_only([]);
         }
         let http = builder.build().map_err(|error| {
-            CommandError::local(root_cause(&error)).hint("install ca-certificates, or pass --ca-file")
+            CommandError::local(outbound::cause(error)).hint("install ca-certificates, or pass --ca-file")
         })?;
         let interval =
             args.interval.unwrap_or(if url.scheme() == "file" { FILE_INTERVAL } else { vendor.interval });
@@ -264,7 +267,7 @@ impl From<reqwest::Error> for Failure {
         } else {
             "the source does not answer"
         };
-        Self::new(format_args!("{what}: {}", root_cause(&error.without_url())))
+        Self::new(format_args!("{what}: {}", outbound::cause(error)))
     }
 }
 
@@ -291,7 +294,9 @@ pub(super) fn checked(response: Response) -> Result<Response, Failure> {
         _ => Failure::new(format_args!("the source answers {status}")),
     };
     let seconds = response.headers().get(RETRY_AFTER).and_then(|value| value.to_str().ok()?.parse().ok());
-    Err(Failure { retry_after: Duration::from_secs(seconds.unwrap_or(0)), ..failure })
+    // A proxy may have given the answer itself.
+    let text = failure.text.clone() + &outbound::via(response.url());
+    Err(Failure { text, retry_after: Duration::from_secs(seconds.unwrap_or(0)), ..failure })
 }
 
 /// Without `max_bytes`, the bound is that of a document.
@@ -327,7 +332,10 @@ fn parse_url(address: &str, vendor: &Vendor) -> Result<Url, CommandError> {
     let url = if address.contains("://") {
         Url::parse(address).ok()
     } else {
-        std::path::absolute(address).ok().and_then(|path| Url::from_file_path(path).ok())
+        // flagd's users write `file:PATH`.
+        std::path::absolute(address.strip_prefix("file:").unwrap_or(address))
+            .ok()
+            .and_then(|path| Url::from_file_path(path).ok())
     };
     match url
         .filter(|url| ["http", "https"].contains(&url.scheme()) || vendor.schemes.contains(&url.scheme()))

@@ -54,7 +54,7 @@ pub fn command() -> impl Strategy<Value = Command> {
         1 => (hash(), rule(), prop::option::of(0..9_000u64)).prop_map(|(hash, (_, rule), ends_by_ms)| {
             let Grant { role, projects, narrowing } = rule.grant;
             let (prefix, name) = ("token-dd".into(), "ada".into());
-            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms: Some(2_000), ends_by_ms }
+            Mutation::CreateOperator { hash, prefix, name, role, projects, narrowing, valid_for_ms: Some(2_000), ends_by_ms, is_extendable: ends_by_ms.is_some_and(|ms| ms % 3 == 0) }
         }),
     ])
 }

@@ -34,7 +34,7 @@ const RELOAD: &str = r#"cd "$(dirname {})"; cat {} >> offered
 /// After a JSON document, a tab changes only the spacing.
 const SPACING: char = '\t';
 /// While one of these directories exists, the host cannot check, reload or replace the file.
-const HOST_FAULTS: [&str; 3] = ["checker-down", "down", "app.previous"];
+const HOST_FAULTS: [&str; 3] = ["checker-down", "down", "state/previous"];
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -96,7 +96,9 @@ struct Process<'a> {
 impl<'a> Process<'a> {
     fn start(args: &'a Follow) -> Self {
         let output = Output::new(OutputFormat::Text);
-        let file = FollowedFile::open(&args.file, &args.environment, None, output).unwrap();
+        let file =
+            FollowedFile::open(&args.file, &args.environment, args.state_dir.as_ref().unwrap(), None, output)
+                .unwrap();
         Self { follower: Follower::new(args, file, output), has_node: true, last_report: None }
     }
 
@@ -147,7 +149,9 @@ impl<'a> Life<'a> {
     }
 
     fn path(&self, name: &str) -> PathBuf {
-        self.args.file.with_file_name(name)
+        let Some(side) = name.strip_prefix("state/") else { return self.args.file.with_file_name(name) };
+        let mut own = fs::read_dir(self.args.state_dir.as_ref().unwrap()).unwrap();
+        own.next().unwrap().unwrap().path().join(side)
     }
 
     /// Without the work of a reload that formats the file.
@@ -243,7 +247,7 @@ impl<'a> Life<'a> {
         let draft = self.read("app").filter(|found| !self.published.contains(found));
         self.pass().await;
         if draft.is_some() {
-            let is_safe = [self.read("app"), self.read("app.edited")].contains(&draft);
+            let is_safe = [self.read("app"), self.read("state/edited")].contains(&draft);
             assert!(is_safe, "an edit is lost: {}", self.story);
         }
     }
@@ -259,7 +263,7 @@ impl<'a> Life<'a> {
         let edit = Some(self.edit("in-check", random));
         self.pass().await;
         let is_unused = fs::remove_file(self.path("in-check")).is_ok();
-        let is_safe = [self.read("app"), self.read("app.edited")].contains(&edit);
+        let is_safe = [self.read("app"), self.read("state/edited")].contains(&edit);
         assert!(is_safe || is_unused, "an edit is lost: {}", self.story);
     }
 
@@ -277,9 +281,9 @@ impl<'a> Life<'a> {
     async fn pass(&mut self) {
         let served = self.served();
         let hung = self.path("hung");
-        let can_write = !self.path("app.previous").is_dir();
+        let can_write = !self.path("state/previous").is_dir();
         // The program may have a version that the record lacks.
-        let needs_node = !self.process.has_node && self.path(".app.reload").exists();
+        let needs_node = !self.process.has_node && self.path("state/reload").exists();
         let is_deleted = !self.args.file.exists();
         let loaded = self.read("loaded").filter(|loaded| !self.edits.contains(loaded));
         tokio::select! {
@@ -312,7 +316,7 @@ impl<'a> Life<'a> {
         let Self { story, published, edits, process, .. } = self;
         let blames_good = process.blamed().is_some_and(|version| self.document(version).contains("good"));
         assert!(!blames_good, "a good version is blamed: {story}");
-        if let Ok(saved) = fs::read_to_string(self.path("app.edited")) {
+        if let Ok(saved) = fs::read_to_string(self.path("state/edited")) {
             assert!(
                 edits.contains(&saved) || saved.contains(SPACING),
                 "a version is saved as an edit: {story}"
@@ -339,7 +343,7 @@ fn arguments(directory: &TempDir) -> Follow {
         region: None,
         environment: "shop/live".parse().unwrap(),
         file: directory.path().join("app"),
-        state_dir: None,
+        state_dir: Some(directory.path().join("state")),
         check: Some(CHECK.to_owned()),
         reload: Some(RELOAD.to_owned()),
         check_timeout: Duration::from_secs(120),
@@ -399,7 +403,7 @@ async fn follow_reloads_an_undone_edit_that_it_could_not_restore() {
     let args = arguments(&directory);
     let mut life = Life::begin(&args, String::new());
     life.look().await;
-    fs::create_dir(life.path("app.previous")).unwrap();
+    fs::create_dir(life.path("state/previous")).unwrap();
     life.take(Step::LoadedEdit, &mut Rng::with_seed(0)).await;
     life.look().await;
     life.write("app", &life.installed);
@@ -440,7 +444,7 @@ async fn follow_keeps_the_copy_of_an_edit_beside_a_reload_that_formats() {
     life.look().await;
     life.published.push("\"good 2\"\n".to_owned());
     life.look().await;
-    assert_eq!(life.read("app.edited"), Some(edit));
+    assert_eq!(life.read("state/edited"), Some(edit));
 }
 
 #[tokio::test]

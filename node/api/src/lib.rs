@@ -7,7 +7,6 @@
 
 #![forbid(unsafe_code)]
 
-pub mod outbound;
 pub mod output_queue;
 pub mod provider;
 pub mod released_texts;

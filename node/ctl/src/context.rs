@@ -64,7 +64,7 @@ pub(crate) struct Context {
 }
 
 impl Context {
-    /// Each endpoint needs a scheme, so that the token of a context never falls back to plaintext.
+    /// Each endpoint needs a scheme, so that other options cannot change how the token of a context travels.
     pub(crate) fn endpoints(&self) -> Result<Vec<Endpoint>, String> {
         if self.endpoints.is_empty() {
             return Err("it has no endpoints".to_owned());

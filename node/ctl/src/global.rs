@@ -21,7 +21,7 @@ pub struct Global {
     pub sources: Sources,
 
     /// Nodes in order of preference, separated by commas: https://host:port, or http://host:port for
-    /// plaintext. Without a scheme TLS is tried first, except on this machine
+    /// plaintext. Without a scheme, only this machine is reached in plaintext
     #[arg(
         long,
         global = true,
@@ -64,7 +64,7 @@ pub struct Global {
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_CA", value_name = "FILE", value_parser = file())]
     pub ca: Option<PathBuf>,
 
-    /// Never use plaintext: no fallback for endpoints without a scheme, and no http://
+    /// Never use plaintext, neither on this machine nor for http://
     #[arg(long, global = true, help_heading = HEADING, env = "MERIDIAN_REQUIRE_TLS", value_parser = FalseyValueParser::new())]
     pub require_tls: bool,
 

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_api::outbound;
+use meridian_outbound as outbound;
 use reqwest::{Client, Url};
 
 #[derive(Debug, thiserror::Error)]

@@ -78,8 +78,7 @@ pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, an
 
 /// Accepts any certificate, as a kubelet does, because a restart does not mend an expired one.
 async fn ask_admin(address: &Address, path: &str) -> anyhow::Result<()> {
-    let client =
-        meridian_api::outbound::builder().no_proxy().tls_danger_accept_invalid_certs(true).build()?;
+    let client = meridian_outbound::builder().no_proxy().tls_danger_accept_invalid_certs(true).build()?;
     let get = |scheme| client.get(format!("{scheme}://{address}/{path}")).send();
     let mut response = match get("https").await {
         Ok(response) => response,

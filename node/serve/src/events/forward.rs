@@ -154,7 +154,7 @@ pub(super) async fn post(
 ) -> Delivery {
     match request.header(reqwest::header::CONTENT_ENCODING, "gzip").send().await {
         Ok(response) => judge(response).await,
-        Err(error) => Delivery::Failed(meridian_api::outbound::cause(error)),
+        Err(error) => Delivery::Failed(meridian_outbound::cause(error)),
     }
 }
 

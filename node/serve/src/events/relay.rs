@@ -195,7 +195,7 @@ impl Vendor {
         let request = self.client.post(format!("{}{path}", url.trim_end_matches('/')));
         let response =
             request.headers(headers.clone()).header(AUTHORIZATION, key).body(body.clone()).send().await;
-        let response = response.map_err(meridian_api::outbound::cause)?;
+        let response = response.map_err(meridian_outbound::cause)?;
         if is_web_page(&response) {
             return Err(A_WEB_PAGE.to_owned());
         }

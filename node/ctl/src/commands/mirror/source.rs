@@ -9,11 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use clap::Args;
 use flate2::read::MultiGzDecoder;
-use meridian_api::outbound;
 use meridian_client::Secret;
 use meridian_client::proto::admin_v2::{MirrorSource, MirrorState};
 use meridian_client::proto::formats::MAX_LARGE_DOCUMENT_BYTES;
 use meridian_client::proto::text;
+use meridian_outbound as outbound;
 use reqwest::header::{
     CONTENT_ENCODING, ETAG, HeaderMap, HeaderName, HeaderValue, IF_NONE_MATCH, RETRY_AFTER,
 };

@@ -13,7 +13,6 @@ use tokio::time::{Instant, sleep};
 use crate::cluster::certificates::Certificates;
 use crate::cluster::config::{Founder, GRPC_PORT, host_name};
 use crate::disk::Disk;
-use crate::drill::balancer;
 use crate::fault::Target;
 use crate::network::name_server::NameServer;
 use crate::network::{Network, OPERATOR, Route};
@@ -141,14 +140,12 @@ impl Cluster {
             // Connections grow old within seconds, because a node must keep them while its certificate is expired.
             security += "limits.stream_age_ms = 10000\n";
         }
-        let balancers = scenario.balancers().map(|name| network.host(sites[&name]).address);
-        let for_balancers = balancer::node_settings(&balancers.collect())?;
         let mut created = Vec::with_capacity(nodes);
         for (index, name) in names[..nodes].iter().enumerate() {
             let profile = scenario.profile.as_deref();
             let text = security.clone()
                 + &founders[index].config(&founders, &files.join(name), &operator_token, profile);
-            let text = scenario.settings.apply(&for_balancers.apply(&text)?)?;
+            let text = scenario.settings.apply(&text)?;
             let host = network.host(host_of(index));
             created.push(Node::new(founders[index].id, host, scheme, binary, report, &text)?);
         }

@@ -37,9 +37,8 @@ use ways::Ways;
 
 pub(crate) const PROJECT: &str = "shop";
 
-/// The promises of the manual, without an SDK's own interval.
-const THROUGH_AGENT_OR_EDGE_MS: u64 = 10_000;
-const THROUGH_BALANCER_MS: u64 = 30_000;
+/// The promise of the manual, without an SDK's own interval.
+const WITHIN_MS: u64 = 10_000;
 
 /// A debug build takes seconds to check a large document.
 const WRITE_DEADLINE: Duration = Duration::from_secs(30);
@@ -180,13 +179,9 @@ impl Drill {
     /// Comes before the fault with this number in the plan.
     pub(crate) async fn prepare(&mut self, number: usize, planned: &Planned) -> anyhow::Result<()> {
         self.ways.check_alive()?;
-        // No fault ends a stream to an agent or an edge, so an application that never reconnects would pass.
+        // A fault seldom ends an SDK's stream, so an application that never reconnects would pass.
         if number == 0 {
-            self.ways.restart_agents_and_edges().await?;
-        }
-        // A fault of a region would not meet the streams that an earlier fault has driven away.
-        if planned.region.is_some() && number > 0 {
-            self.ways.restart_balancers().await?;
+            self.ways.restart().await?;
         }
         self.flag = None;
         if self.stops.covers(planned) {
@@ -240,7 +235,7 @@ fn leaves_majority(planned: &Planned) -> bool {
 /// An agent or an edge keeps the streams of its SDKs, so only a balancer's clients get the time to reconnect.
 fn within_ms(sdk: Sdk) -> u64 {
     match sdk.through {
-        Way::Agent | Way::Edge => THROUGH_AGENT_OR_EDGE_MS.saturating_add(sdk.poll_ms.unwrap_or(0)),
-        Way::Balancer => THROUGH_BALANCER_MS.saturating_add(sdk.poll_ms.or(sdk.reconnect_ms).unwrap_or(0)),
+        Way::Agent | Way::Edge => WITHIN_MS.saturating_add(sdk.poll_ms.unwrap_or(0)),
+        Way::Balancer => WITHIN_MS.saturating_add(sdk.poll_ms.or(sdk.reconnect_ms).unwrap_or(0)),
     }
 }

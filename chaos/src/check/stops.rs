@@ -17,17 +17,6 @@ pub(crate) use course::Arrival;
 use course::Course;
 pub(super) use promises::check;
 
-/// During these faults a node that lacks the stop answers clients.
-const ISOLATING: [Class; 7] = [
-    Class::RegionIsolation,
-    Class::BrokenLink,
-    Class::Backlog,
-    Class::OneWayCut,
-    Class::Bridge,
-    Class::LargePacketLoss,
-    Class::ThinLink,
-];
-
 /// What the operator and the SDKs experienced.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Stops {
@@ -72,8 +61,6 @@ pub(crate) struct Relapse {
     pub(crate) at_us: u64,
     /// `None` if the flag stayed on.
     pub(crate) for_ms: Option<u64>,
-    /// A balancer sent the SDK to an isolated node. That breaks no promise, because the node cannot know the stop.
-    pub(crate) is_at_isolated_node: bool,
 }
 
 #[derive(Clone, Debug, Serialize)]
@@ -129,7 +116,6 @@ impl Stops {
         let took_ms = (stop.ended_us - stop.sent_us) / 1_000;
         let failure = stop.failure.clone();
         self.commands.push(Command { flag, fault: title(fault), family: family.clone(), took_ms, failure });
-        let isolates = ISOLATING.iter().any(|class| class.to_string() == fault.class);
         let is_launched_late = fault.class == Class::Backlog.to_string();
         for sdk in recording.sdks.iter().filter(|sdk| sdk.family == *family) {
             let application = name_of(recording, sdk.application);
@@ -143,7 +129,6 @@ impl Stops {
                 application: application.clone(),
                 at_us: relapse.from_us,
                 for_ms: relapse.until_us.map(|until_us| (until_us - relapse.from_us) / 1_000),
-                is_at_isolated_node: sdk.way == Way::Balancer && isolates && relapse.from_us < healed_us,
             }));
             let &Sdk { way, within_ms, .. } = sdk;
             let (fault, family, arrival) = (title(fault), family.clone(), course.arrival);

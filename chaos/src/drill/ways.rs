@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::fs::{self, File};
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Stdio;
 use std::time::Duration;
@@ -16,9 +16,9 @@ use meridian_client::{Client, Options, Resolver};
 use tokio::process::Child;
 use tokio::time::{Instant, sleep};
 
-use super::balancer::{self, Server};
-use crate::cluster::config::{GRPC_PORT, HTTP_PORT, host_name};
-use crate::cluster::{Cluster, host_of};
+use super::balancer;
+use crate::cluster::Cluster;
+use crate::cluster::config::{ADMIN_PORT, GRPC_PORT, HTTP_PORT, host_name};
 use crate::recording::Way;
 use crate::scenario::Scenario;
 use crate::tool;
@@ -36,6 +36,8 @@ pub(super) struct Ways(BTreeMap<String, Process>);
 
 struct Process {
     way: Way,
+    /// SDKs reach it only through a balancer.
+    is_behind_balancer: bool,
     /// The number of its SDKs that hold a stream.
     streams: usize,
     /// For a client that reads from this host alone.
@@ -56,6 +58,8 @@ struct Site<'a> {
     region: &'a str,
     /// Reads one of the environments that it serves.
     key: &'a str,
+    /// Set for an edge behind a balancer.
+    balancer: Option<Ipv4Addr>,
 }
 
 impl Ways {
@@ -80,19 +84,24 @@ impl Ways {
         let mut checks = Vec::new();
         for (application, sdk) in scenario.sdks() {
             let name = application.way_site(sdk.through);
-            if !processes.contains_key(&name) {
-                let site = Site {
-                    cluster,
-                    name: &name,
-                    region: &application.region,
-                    key: &keys[sdk.family as usize],
-                };
-                let launch = site.launch(sdk.through, &token, report)?;
-                let reader = site.reader()?;
+            let mut hosts = Vec::new();
+            if sdk.through == Way::Balancer {
+                let address = cluster.network.host(cluster.sites[&name]).address;
+                hosts.extend(balancer::edges(&name).map(|edge| (edge, Way::Edge, Some(address))));
+            }
+            hosts.push((name.clone(), sdk.through, None));
+            for (name, way, balancer) in hosts {
+                if processes.contains_key(&name) {
+                    continue;
+                }
+                let (region, key) = (&application.region, &keys[sdk.family as usize]);
+                let site = Site { cluster, name: &name, region, key, balancer };
+                let (launch, reader) = (site.launch(way, &token, report)?, site.reader()?);
                 checks.push(until_it_serves(name.clone(), reader.clone()));
+                let is_behind_balancer = balancer.is_some();
                 processes.insert(
-                    name.clone(),
-                    Process { way: sdk.through, streams: 0, reader, child: launch.spawn()?, launch },
+                    name,
+                    Process { way, is_behind_balancer, streams: 0, reader, child: launch.spawn()?, launch },
                 );
             }
             processes.entry(name).and_modify(|process| process.streams += usize::from(sdk.poll_ms.is_none()));
@@ -110,27 +119,16 @@ impl Ways {
         Ok(())
     }
 
-    /// Ends the streams of their SDKs, as an upgrade of an agent or an edge does.
-    pub(super) async fn restart_agents_and_edges(&mut self) -> anyhow::Result<()> {
-        let others = self.0.iter_mut().filter(|(_, process)| process.way != Way::Balancer);
-        let restarts = others.map(async |(name, process)| {
+    /// Ends the streams of their SDKs, as an upgrade of an agent, an edge or a balancer does.
+    pub(super) async fn restart(&mut self) -> anyhow::Result<()> {
+        let nearest = self.0.iter_mut().filter(|(_, process)| !process.is_behind_balancer);
+        let restarts = nearest.map(async |(name, process)| {
             process.restart().await?;
             until_it_serves(name.clone(), process.reader.clone()).await?;
             // An SDK that does not come back is no error of the run. The next stop does not reach it, which the report shows.
             process.until_sdks_return().await
         });
         try_join_all(restarts).await.map(drop)
-    }
-
-    /// Brings the balancers' clients back to their own region, because HAProxy moves no open connection.
-    pub(super) async fn restart_balancers(&mut self) -> anyhow::Result<()> {
-        for (name, process) in self.0.iter_mut().filter(|(_, process)| process.way == Way::Balancer) {
-            process.restart().await?;
-            if !process.until_sdks_return().await? {
-                bail!("the SDKs did not come back to {name} within {RECONNECT_TIMEOUT:?} of its restart");
-            }
-        }
-        Ok(())
     }
 }
 
@@ -141,16 +139,12 @@ impl Process {
         Ok(())
     }
 
-    /// Returns whether all SDKs with a stream have reconnected in time.
-    async fn until_sdks_return(&self) -> anyhow::Result<bool> {
+    async fn until_sdks_return(&self) -> anyhow::Result<()> {
         let deadline = Instant::now() + RECONNECT_TIMEOUT;
-        while self.connected_sdks()? < self.streams {
-            if Instant::now() > deadline {
-                return Ok(false);
-            }
+        while self.connected_sdks()? < self.streams && Instant::now() < deadline {
             sleep(POLL_INTERVAL).await;
         }
-        Ok(true)
+        Ok(())
     }
 
     fn connected_sdks(&self) -> anyhow::Result<usize> {
@@ -169,7 +163,7 @@ impl Process {
                 return false;
             };
             match self.way {
-                // A stream has arrived only when the balancer has passed it on to a node.
+                // A stream has arrived only when the balancer has passed it on to an edge.
                 Way::Balancer => has_port(remote, GRPC_PORT),
                 Way::Agent | Way::Edge => has_port(local, GRPC_PORT) || has_port(local, HTTP_PORT),
             }
@@ -189,17 +183,18 @@ impl Launch {
 
 impl Site<'_> {
     fn launch(&self, way: Way, edge_token: &str, report: &Path) -> anyhow::Result<Launch> {
-        let Self { cluster, name, region, key } = *self;
+        let Self { cluster, name, region, key, balancer } = *self;
         let certificates = cluster.certificates.as_ref().context("the cluster has no TLS")?;
         let authority = certificates.authority_file();
         let host = cluster.network.host(cluster.sites[name]);
         let dir = cluster.files.join(name);
         let endpoints: Vec<String> = (0..cluster.nodes.len()).map(|node| cluster.endpoint(node)).collect();
         let listeners = format!(
-            "tls = {{ {} }}\nlisten = {{ grpc = \"{}\", http = \"{}\" }}\n",
+            "tls = {{ {} }}\nlisten = {{ grpc = \"{}\", http = \"{}\", admin = \"{}\" }}\n",
             certificates.files(),
             host.at(GRPC_PORT),
-            host.at(HTTP_PORT)
+            host.at(HTTP_PORT),
+            host.at(ADMIN_PORT)
         );
         let write = |ending: &str, text: &str| -> anyhow::Result<PathBuf> {
             let file = report.join(format!("{name}.{ending}"));
@@ -220,7 +215,8 @@ impl Site<'_> {
             Way::Edge => {
                 let config = format!(
                     "cluster_id = \"chaos\"\nregion = {region:?}\ndata_dir = {dir:?}\n{listeners}\
-                     upstream = {{ endpoints = {endpoints:?}, token = {edge_token:?}, ca_file = {authority:?} }}\n"
+                     upstream = {{ endpoints = {endpoints:?}, token = {edge_token:?}, ca_file = {authority:?} }}\n{}",
+                    balancer.map(balancer::edge_settings).transpose()?.unwrap_or_default()
                 );
                 words.extend([
                     daemon.into(),
@@ -230,21 +226,13 @@ impl Site<'_> {
                 ]);
             }
             Way::Balancer => {
-                let config = write("cfg", &balancer::config(&self.servers(), &authority)?)?;
+                let edges =
+                    balancer::edges(name).map(|edge| cluster.network.host(cluster.sites[&edge]).address);
+                let config = write("cfg", &balancer::config(edges, &authority)?)?;
                 words.extend([balancer::PROGRAM.into(), "-db".into(), "-f".into(), config.into()]);
             }
         }
         Ok(Launch { words, log: File::create(report.join(format!("{name}.log")))? })
-    }
-
-    fn servers(&self) -> Vec<Server> {
-        let cluster = self.cluster;
-        let servers = cluster.nodes.iter().enumerate().map(|(index, node)| Server {
-            id: node.id,
-            address: cluster.network.host(host_of(index)).address,
-            is_near: cluster.regions[cluster.region_of[index]] == self.region,
-        });
-        servers.collect()
     }
 
     fn reader(&self) -> anyhow::Result<Options> {

@@ -8,7 +8,7 @@ use super::Report;
 use super::html::{count, escape, time};
 use crate::availability::{CONFIDENCE, confidence, percent, share};
 use crate::check::pipeline::Progress;
-use crate::check::stops::{Arrival, Comeback, Command, Endurance, Relapse, Stops, Wait};
+use crate::check::stops::{Arrival, Comeback, Command, Endurance, Stops, Wait};
 use crate::recording::{Background, Elections, Tally, Way};
 
 const NOT_TESTED: &str = "not tested";
@@ -27,7 +27,6 @@ pub(super) fn tables(report: &Report) -> Vec<Table> {
             ways(stops, &report.pipeline),
             waits(stops),
             comebacks(stops),
-            relapses(stops),
             without_majority(stops),
             background(stops),
         ]);
@@ -136,15 +135,6 @@ fn comebacks(stops: &Stops) -> Table {
     });
     let head = &["fault", "node", "served the stopped flag as on"];
     Table { title: "Nodes that started or returned", head, rows: rows.collect() }
-}
-
-fn relapses(stops: &Stops) -> Table {
-    let apart = stops.relapses.iter().filter(|relapse| relapse.is_at_isolated_node);
-    let rows = apart.map(|Relapse { fault, application, at_us, for_ms, .. }| {
-        vec![fault.clone(), application.clone(), time_us(*at_us), how_long(*for_ms)]
-    });
-    let title = "SDKs that went back from a stop, because a balancer sent them to an isolated node";
-    Table { title, head: &["fault", "application", "at", "had the flag on"], rows: rows.collect() }
 }
 
 fn without_majority(stops: &Stops) -> Table {

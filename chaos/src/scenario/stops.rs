@@ -6,6 +6,7 @@ use serde::Deserialize;
 
 use super::{Application, Planned, Scenario, ScenarioError};
 use crate::drill::Family;
+use crate::drill::balancer;
 use crate::recording::Way;
 
 /// The host of the operator who stops flags. It is in the first region.
@@ -70,7 +71,11 @@ impl Scenario {
         for (application, sdk) in self.sdks() {
             let region = self.region_index(&application.region).expect("the scenario was validated");
             sites.insert(application.site(), region);
-            sites.insert(application.way_site(sdk.through), region);
+            let way = application.way_site(sdk.through);
+            if sdk.through == Way::Balancer {
+                sites.extend(balancer::edges(&way).map(|edge| (edge, region)));
+            }
+            sites.insert(way, region);
         }
         sites
     }

@@ -1,4 +1,4 @@
-"""A node behind the HAProxy and the nginx of docs/operations/balancers.md. Each client has its own loopback address."""
+"""A node behind the HAProxy of docs/operations/balancers.md, and behind nginx. Each client has its own loopback address."""
 
 import re
 import signal
@@ -11,20 +11,34 @@ PAGE = "operations/balancers.md"
 STREAM_MODULE = Path("/usr/lib/nginx/modules/ngx_stream_module.so")
 CLIENT, NEIGHBOUR, PROXY, DENIED = "127.0.0.2", "127.0.0.3", "127.0.0.9", "127.0.0.66"
 NETWORK = {"grpc": {"proxy_protocol_from": [PROXY], "deny": [DENIED]}, "http": {"forwarded_from": [PROXY], "deny": [DENIED]}}
+NGINX = """
+stream {{ server {{ listen {grpc}; proxy_bind {proxy}; proxy_pass {node.grpc}; proxy_protocol on; }} }}
+http {{
+    server {{
+        listen {http};
+        location / {{
+            proxy_bind {proxy};
+            proxy_pass http://{node.http};
+            proxy_set_header X-Forwarded-For $proxy_add_x_forwarded_for;
+        }}
+    }}
+}}
+"""
 # curl's status for a connection that ends without a response.
 CLOSED = 0
 
 
 def balancer(name, node, grpc, http):
     require(name)
-    addresses = {r":?\b8400": grpc, r":?\b8402": http, "10.1.0.1:7400": node.grpc, "10.1.0.1:7402": node.http}
     if name == "haproxy":
-        own = {r"\b7403": node.port + 3, "defaults": f"defaults\n    source {PROXY}"}
-        Path("haproxy.cfg").write_text(example(PAGE, name, addresses | own, "One region"))
+        node.restart(network=NETWORK | {"http": NETWORK["grpc"]})
+        addresses = {":8400": grpc, ":8402": http, r"10.1.0.1\d:7400": node.grpc, r"10.1.0.1\d:7402": node.http}
+        own = {"port 7403": f"port {node.port + 3}", "defaults": f"defaults\n    source {PROXY}"}
+        Path("haproxy.cfg").write_text(example(PAGE, name, addresses | own))
         return started(["haproxy", "-db", "-f", "haproxy.cfg"], lambda: fetch(http, "/readyz"))
     if not STREAM_MODULE.exists():
         pytest.skip("libnginx-mod-stream is not installed")
-    config = example(PAGE, name, addresses | {r"(?m)^(stream|http) \{": rf"\g<0> proxy_bind {PROXY};"}, "One region")
+    config = NGINX.format(grpc=grpc, http=http, node=node, proxy=PROXY)
     return nginx(Path.cwd(), f"load_module {STREAM_MODULE}; master_process off;\n{config}", lambda: fetch(http, "/readyz"))
 
 
@@ -54,7 +68,7 @@ def test_node_knows_each_client_behind_a_balancer(name, start_node, keep):
     assert grpc_status(DENIED, grpc, "--haproxy-protocol") == CLOSED
     assert status(CLIENT, *read) == 200
     assert status(CLIENT, *read, "-H", f"x-forwarded-for: {DENIED}") == 200
-    assert status(DENIED, *read, "-H", f"x-forwarded-for: {CLIENT}") == 403
+    assert status(DENIED, *read, "-H", f"x-forwarded-for: {CLIENT}") == (403 if name == "nginx" else CLOSED)
 
     node.configure(limits={"peer_per_s": 1, "peer_burst": 3})
     node.process.send_signal(signal.SIGHUP)
@@ -74,4 +88,4 @@ def test_drained_node_fails_the_checks_of_haproxy(start_node, keep):
     log = keep(balancer("haproxy", node, reserve_address(), reserve_address())).log
     node.meridian("status", "--wait", "healthy")
     node.meridian("drain", 1, "--force", "--no-wait")
-    until(lambda: set(re.findall(r"Server (\w+)/node1 is DOWN.*503", log.read_text())) == {"grpc", "http"}, "failed checks")
+    until(lambda: {"grpc", "ready"} <= set(re.findall(r"Server (\w+)/edge1 is DOWN.*503", log.read_text())), "failed checks")

@@ -1,13 +1,34 @@
-"""Rollouts behind the gRPC proxies of docs/operations/balancers.md, which choose a node for each call."""
+"""Rollouts behind gRPC proxies that choose a node for each call."""
 
 import json
 import socket
 from pathlib import Path
 
 import pytest
-from harness import ENVIRONMENT, NO_SHEDDING, Daemon, Node, cluster, example, nginx, require, reserve_address, run, started, until
+from harness import ENVIRONMENT, NO_SHEDDING, Daemon, Node, cluster, nginx, require, reserve_address, run, started, until
 
-PAGE, SECTION = "operations/balancers.md", "A node for each call"
+HAPROXY = """
+listen grpc
+    mode http
+    bind {address} proto h2
+    timeout connect 5s
+    timeout client 3h
+    timeout server 3h
+    default-server proto h2
+{servers}
+"""
+NGINX = """
+http {{
+    upstream nodes {{ {servers} }}
+    server {{
+        listen {address} http2;
+        client_max_body_size 0;
+        client_body_timeout 3h;
+        grpc_read_timeout 3h;
+        location / {{ grpc_pass grpc://nodes; }}
+    }}
+}}
+"""
 REVERTED = 13
 BAD_POOL = 666
 CLIENTS = 2
@@ -18,14 +39,11 @@ def proxy(name, nodes, address):
         with socket.socket() as probe:
             return probe.connect_ex(("127.0.0.1", int(address.rpartition(":")[2]))) == 0
 
-    addresses = {r":?\b8400": address}
-    for number, node in enumerate(nodes, 1):
-        addresses[f"10.1.0.{number}:7400 check port 7403"] = f"{node.grpc} check port {node.port + 3}"
-        addresses[f"10.1.0.{number}:7400"] = node.grpc
-    config = example(PAGE, name, addresses, SECTION)
     if name == "nginx":
+        config = NGINX.format(address=address, servers=" ".join(f"server {node.grpc};" for node in nodes))
         return nginx(Path.cwd(), f"master_process off;\n{config}", listens)
-    Path("haproxy.cfg").write_text(config)
+    servers = "\n".join(f"    server node{node.port} {node.grpc}" for node in nodes)
+    Path("haproxy.cfg").write_text(HAPROXY.format(address=address, servers=servers))
     return started(["haproxy", "-db", "-f", "haproxy.cfg"], listens)
 
 

@@ -70,8 +70,7 @@ impl Stops {
     }
 
     fn stay(&self) -> Finding {
-        let relapses = self.relapses.iter().filter(|relapse| !relapse.is_at_isolated_node);
-        let violations = relapses.map(|Relapse { fault, application, at_us, for_ms, .. }| {
+        let violations = self.relapses.iter().map(|Relapse { fault, application, at_us, for_ms, .. }| {
             format!("{fault}: {application} had the flag on again {}", span(*at_us, *for_ms))
         });
         let has_stop = |wait: &&Wait| matches!(wait.arrival, Arrival::Came { .. } | Arrival::NeverOn);

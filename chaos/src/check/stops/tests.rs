@@ -88,17 +88,16 @@ fn failed_command_is_a_violation_and_an_unproved_fault_tests_nothing() {
 }
 
 #[test]
-fn only_a_relapse_through_a_balancer_during_an_isolation_is_apart() {
+fn every_relapse_breaks_the_promise() {
     let during = &[(0, ON), (3_000, OFF), (4_000, ON), (4_500, OFF)][..];
     let replay = &[(0, OFF), (3_000, OFF), (8_500, ON), (9_000, OFF)][..];
-    for (class, way, looks, expected) in [
-        (Class::RegionIsolation, Way::Balancer, during, Kept),
-        (Class::RegionIsolation, Way::Agent, during, Broken),
-        (Class::Kill, Way::Balancer, during, Broken),
-        (Class::Backlog, Way::Balancer, replay, Broken),
+    for (class, way, looks) in [
+        (Class::RegionIsolation, Way::Balancer, during),
+        (Class::RegionIsolation, Way::Agent, during),
+        (Class::Backlog, Way::Balancer, replay),
     ] {
         let recording = recording(class, way, looks);
-        assert_eq!(status(&recording, "goes back"), expected, "{class} through {way}");
+        assert_eq!(status(&recording, "goes back"), Broken, "{class} through {way}");
         let relapses = Stops::of(&recording).into_iter().flat_map(|stops| stops.relapses);
         assert_eq!(relapses.map(|relapse| relapse.for_ms).collect::<Vec<_>>(), [Some(500)]);
     }

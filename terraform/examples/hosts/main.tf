@@ -11,8 +11,12 @@ module "cluster" {
   known_hosts = file("known_hosts")
   ssh         = { user = "admin" }
 
-  # If Terraform manages the machines behind fixed addresses such as these, give them `prevent_destroy`.
-  # The module cannot move the data to a new machine that takes over the same address.
+  # These backups are lost with their machine. We recommend s3://BUCKET/PREFIX.
+  settings = { backup = { url = "file:///var/backups/meridian" } }
+
+  # If Terraform manages the machines, give their resources' ids, so that no apply destroys one that has data.
+  machine_ids = { "10.1.0.5" = "first", "10.2.0.5" = "first", "10.3.0.5" = "first" }
+
   regions = {
     us-east  = { voters = ["10.1.0.5"] }
     eu-west  = { voters = ["10.2.0.5"] }

@@ -5,6 +5,7 @@
 #
 #   fingerprint     of the package and the settings with which the node was started
 #   package-hash    of the installed package
+#   machine-id      the hash of its entry in machine_ids at the last successful apply
 #   generation      secrets_generation of the node's secrets
 #   replacing       the hashes of the former secrets, while an apply replaces them
 #   replaced        the hashes of all secrets that the cluster has given up
@@ -45,7 +46,7 @@ inspect() {
     fi
     echo
     for name in cluster node initialized; do echo "fact $name $(identity "$name")"; done
-    for name in replacing replaced drained unproven; do echo "fact $name $(noted "$name")"; done
+    for name in machine-id replacing replaced drained unproven; do echo "fact $name $(noted "$name")"; done
     echo "fact generation $(noted generation 1)"
     echo "fact package $(noted package-hash)"
     echo "fact running $(! is_running || noted fingerprint unknown)"

@@ -18,7 +18,7 @@ module "configuration" {
   voters = merge([for name, region in var.regions : { for index, address in region.voters :
     "${name}-${index + 1}" => merge(module.topology.voters["${name}-${index + 1}"], { address = address })
   }]...)
-  settings = merge(var.settings, {
+  settings = merge({ for name, table in var.settings : name => table if name != "backup" || try(table.url, "") != "none" }, {
     raft = merge({ profile = "wan" }, try(var.settings.raft, {}))
     # The admin port answers on every address of the machine.
     auth = merge({ hide_names = true }, try(var.settings.auth, {}))
@@ -37,7 +37,9 @@ locals {
   }
 
   wanted = {
-    machines           = local.machines
+    machines = local.machines
+    # Hashes, because they reach a shell on the machines.
+    machine_ids        = { for address, id in var.machine_ids : address => sha256(id) }
     configuration      = local.configuration
     public_names       = var.public_names
     package_sha256     = filesha256(var.package)

@@ -23,6 +23,19 @@ variable "regions" {
   }
 }
 
+variable "machine_ids" {
+  description = "For each address in `regions`, a text that changes when its machine is replaced, such as the cloud's id of the server. Terraform then keeps the old machine until the cluster no longer needs it."
+  type        = map(string)
+  nullable    = false
+
+  validation {
+    condition = alltrue([for address in flatten([for region in var.regions : [region.voters, region.learners]]) :
+      try(length(var.machine_ids[address]) > 0, false)
+    ])
+    error_message = "machine_ids lacks an address of regions: give each machine's id, as in { \"10.1.0.5\" = hcloud_server.node.id }."
+  }
+}
+
 variable "package" {
   description = "Path of the Debian package. Another package is an upgrade."
   type        = string
@@ -107,11 +120,15 @@ variable "public_names" {
 }
 
 variable "settings" {
-  description = "Further settings of the daemon, as in the module configuration. `raft.profile` is `wan` unless you set it."
+  description = "Further settings of the daemon, as in the module configuration. `backup.url` is required, and may be `none`. `raft.profile` is `wan` unless you set it."
   type        = any
   default     = {}
   nullable    = false
 
+  validation {
+    condition     = can(var.settings.backup.url)
+    error_message = "The cluster needs a destination for its backups: write settings = { backup = { url = \"s3://BUCKET/PREFIX\" } }, or url = \"none\" to do without."
+  }
   validation {
     condition = try(!startswith(var.settings.backup.url, "file:") || (
       can(regex("^file://(/\\w[\\w.-]*)+/?$", var.settings.backup.url)) && !can(regex("^file:///(home|root|tmp|var/tmp)(/|$)", var.settings.backup.url))

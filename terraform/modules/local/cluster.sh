@@ -29,7 +29,7 @@ cluster_up() {
     "$MERIDIAN" cert dev --dir "$DIRECTORY/certificates" --cluster-id "$CLUSTER" --node 1=localhost >/dev/null
     # With a release that cannot tell authorities apart, that one signs for all nodes.
     if [[ $("$MERIDIAN" interface --settings 2>/dev/null) == *learner_ca_file* ]]; then
-        install -D --mode 644 certificates/ca.pem "$authorities/first-voter/ca.pem"
+        mkdir -p "$authorities"
     fi
     for token in operator join; do
         od -An -N24 -tx1 /dev/urandom | tr -d ' \n' >"$token-token"

@@ -17,6 +17,7 @@ module "configuration" {
   voters          = module.topology.voters
   learner_regions = [for name, region in var.regions : name if region.learners > 0]
   settings = merge(var.settings, {
+    backup = merge({ url = "file:///run/node/data/backups" }, try(var.settings.backup, {}))
     # Shorter than the default, so that a learner leaves quickly.
     drain = merge({ window_ms = 2000 }, try(var.settings.drain, {}))
     # Probes come from the node's own namespace.

@@ -24,7 +24,10 @@ block python >app.py
 step "the page shows the example's block" diff <(tail -n +3 application.tf) <(sed -n '/^resource "random_password"/,/^```/p' "$page" | sed '$d')
 
 step "one apply creates the cluster, an environment and a key" type_section "Apply"
-step "a real SDK reads the flag with only the outputs" sdk_reads True
+has_backup() { cluster/meridian doctor | grep 'backups: the newest verified backup is 0 min old'; }
+step "the cluster takes a backup" eventually has_backup
+step "doctor passes, and an agent starts with only the outputs" type_section "Start an agent"
+step "a real SDK reads the flag through it" eventually sdk_reads True
 step "a second plan changes nothing" unchanged
 
 keep_only_secrets
@@ -33,12 +36,15 @@ step "nor does a plan on a new runner" unchanged
 discard 1
 on_call() { mkdir "$work/on-call" && cp cluster/{ca.pem,operator-token} "$work/on-call" && (cd "$work/on-call" && type_section "Run commands"); }
 step "while a machine is down, the person on call stops the flag with two files" on_call
-step "the SDK has the stop" sdk_reads False
+step "the SDK has the stop" eventually sdk_reads False
 sed -i 's/"on": true, "off": false/&, "spare": false/' configs/shop/production.flagd.json
 step "the new runner publishes a changed file, and imports the same key again" terraform apply -auto-approve
 step "the flag stays stopped" sdk_reads False
 
 boot 1
 known_hosts >known_hosts
-step "a new machine at the same address gets a new node" logged_in terraform apply -auto-approve -replace=module.cluster.terraform_data.cluster
+sed -i 's/"first"/"second"/g' main.tf
+step "a new id is refused while its address leads to the former machine" fails "still leads to the former one" logged_in terraform apply -auto-approve
+sed -i 's/\(10\.[23]\.0\.5" = \)"second"/\1"first"/g' main.tf
+step "a new machine at the same address gets a new node" logged_in terraform apply -auto-approve
 step "the cluster is healthy, and has kept its data" eval 'cluster/meridian status --check && sdk_reads False'

@@ -23,7 +23,7 @@ sed 's/eu-west /eu-west-1 /' "$here/../../examples/hosts/main.tf" >main.tf
 step "a region keeps its name" fails "a voter in eu-west at 10.2.0.5.*declare it as before" logged_in terraform apply -auto-approve
 cp "$here/../../examples/hosts/main.tf" .
 with() { echo "module \"cluster\" {" "${@/#/$'\n'}" $'\n}' >override.tf && logged_in terraform apply -auto-approve; }
-closed='settings = { drain = { window_ms = 100 }, network = { http = { allow = ["10.100.0.5"] } } }'
+closed='settings = { backup = { url = "none" }, drain = { window_ms = 100 }, network = { http = { allow = ["10.100.0.5"] } } }'
 for attempt in first second; do
     step "a list that forgets the operator stops the $attempt roll" fails "on port 7402 before.*closed_ports" with "$closed"
 done
@@ -73,7 +73,8 @@ store_secrets() { mkdir -p "$store" && cp "$directory"/{*.pem,operator-token} "$
 secrets=()
 fresh_runner() { rm -rf "$directory" && mkdir "$directory" && for name in "${secrets[@]}"; do cp "$store/$name" "$directory"; done; }
 # Sets the inputs that 0.4.0 lacks.
-inputs() { printf '%s\n' 'module "cluster" {' 'ssh = merge(local.ssh, { bastion = "admin@10.9.0.5:2222" })' "$@" '}' >override.tf; }
+inputs() { printf '%s\n' 'module "cluster" {' 'ssh = merge(local.ssh, { bastion = "admin@10.9.0.5:2222" })' \
+    'machine_ids = { for address in local.addresses : address => address }' "$@" '}' >override.tf; }
 nodes() { meridian status --output json | jq --raw-output "[.nodes[] | $1] | join(\" \")"; }
 members() { nodes '"\(.id):\(.role)@\(.grpc_address | split(".")[1])"'; }
 placement() { meridian placement show --output json | jq --raw-output '.regions | join(",")'; }

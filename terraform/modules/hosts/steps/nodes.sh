@@ -123,6 +123,7 @@ refresh_nodes() {
 settle_nodes() {
     local address
     for address in "${declared[@]}"; do
+        [ "${facts[$address machine-id]}" = "$(machine_id "$address")" ] || on "$address" "note machine-id $(machine_id "$address")"
         final "$address" >.run/final.json
         [ "$(<.run/final.json)" != "$(<".run/at/$address/present.json")" ] || continue
         step "$address: write the final configuration"

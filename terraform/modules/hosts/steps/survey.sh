@@ -36,7 +36,7 @@ inspect() {
     # The login shell may have printed lines of its own.
     while read -r mark name value; do
         [ "$mark" = fact ] || continue
-        [[ "$name $value" =~ ^((node|generation|drained|unproven)\ [0-9\ ]*|(cluster|initialized|running|package|replacing|replaced|ca|file)\ [[:alnum:]+/=_.-]*)$ ]] ||
+        [[ "$name $value" =~ ^((node|generation|drained|unproven)\ [0-9\ ]*|(cluster|machine-id|initialized|running|package|replacing|replaced|ca|file)\ [[:alnum:]+/=_.-]*)$ ]] ||
             { echo "$address reports an invalid $name: check its files in /etc/meridian" >&2 && return 1; }
         facts[$address $name]=$value
     done <<<"$report"
@@ -64,8 +64,14 @@ visit_declared() {
     [[ -z ${ids[$address]} || ${facts[$address cluster]} = "$cluster_id" ]] ||
         fail "$address has the data of cluster ${facts[$address cluster]}, whose name is permanent: correct cluster_id or the address." \
             "If that cluster is gone for good, stop the service meridian there, and move the contents of /var/lib/meridian away"
+    # Terraform would destroy the former machine after this run, while it still has the node.
+    [[ -z ${ids[$address]} || -z ${facts[$address machine-id]} || ${facts[$address machine-id]} = "$(machine_id "$address")" ]] ||
+        fail "machine_ids names a new machine for $address, but the address still leads to the former one: move the address first." \
+            "If only the text of the id has changed, delete /etc/meridian/machine-id there"
     visited+=("$address")
 }
+
+machine_id() { wanted --arg address "$1" '.machine_ids[$address]'; }
 
 # An undeclared machine gets one attempt, because it may be lost. The host key with which it was declared still holds.
 visit_undeclared() {

@@ -4,6 +4,8 @@ variables {
   cluster_id  = "acme"
   package     = "main.tf"
   known_hosts = "10.1.0.5 ssh-ed25519 AAAA"
+  settings    = { backup = { url = "none" } }
+  machine_ids = { "10.1.0.5" = "a", "10.3.0.5" = "b", "10.5.0.5" = "c" }
   regions     = { a = { voters = ["10.1.0.5"] }, b = { voters = ["10.3.0.5"] }, c = { voters = ["10.5.0.5"] } }
 }
 
@@ -29,6 +31,15 @@ run "no_input_reaches_a_shell_or_a_unit_as_code" {
   expect_failures = [var.ssh, var.former_addresses, var.settings]
 }
 
+run "ids_and_a_choice_of_backups_are_required" {
+  command = plan
+  variables {
+    machine_ids = { "10.1.0.5" = "a" }
+    settings    = {}
+  }
+  expect_failures = [var.machine_ids, var.settings]
+}
+
 run "backups_need_a_directory_that_the_service_sees" {
   command = plan
   variables {
@@ -40,10 +51,10 @@ run "backups_need_a_directory_that_the_service_sees" {
 run "settings_are_merged_key_by_key" {
   command = plan
   variables {
-    settings = { raft = { election_timeout_max_ms = 900 }, auth = { hide_names = false } }
+    settings = { backup = { url = "none" }, raft = { election_timeout_max_ms = 900 }, auth = { hide_names = false } }
   }
   assert {
-    condition     = local.configuration.raft == { profile = "wan", election_timeout_max_ms = 900 } && !local.configuration.auth.hide_names
+    condition     = local.configuration.raft == { profile = "wan", election_timeout_max_ms = 900 } && !local.configuration.auth.hide_names && !can(local.configuration.backup)
     error_message = "the module's settings and the operator's are both there"
   }
 }

@@ -29,12 +29,13 @@ module "cluster" {
   regions = { for region in distinct(values(local.machines)[*].region) : region => { for role in ["voter", "learner"] :
     "${role}s" => [for name, machine in local.machines : local.addresses[name] if machine.region == region && machine.role == role]
   } }
-  settings = {
+  # Only the present module, which comes with override.tf, knows "none".
+  settings = merge({ for _ in fileset(path.module, "override.tf") : "backup" => { url = "none" } }, {
     drain   = { window_ms = 100 }
     raft    = { profile = "global" }
     limits  = { streams = local.declared.streams }
     network = merge({ for port, lists in local.restricted : port => lists if local.declared.is_restricted }, local.declared.network)
-  }
+  })
 }
 
 output "addresses" {

@@ -85,7 +85,11 @@ class World:
     def use_present_module(self, has_bastion: bool) -> None:
         shutil.rmtree(self.work / "terraform", ignore_errors=True)
         shutil.copytree(TERRAFORM / "modules", self.work / "terraform/modules")
-        Path("override.tf").write_text('module "cluster" {\n  secrets_generation = local.declared.generation\n}\n')
+        inputs = [
+            "secrets_generation = local.declared.generation",
+            "machine_ids = { for name, address in local.addresses : address => local.hashes[name] }",
+        ]
+        Path("override.tf").write_text("\n".join(['module "cluster" {', *inputs, "}\n"]))
         run(self.tool, "init")
         os.environ["BOOTS_SLOWLY"] = "1"
         if has_bastion:

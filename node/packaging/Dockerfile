@@ -9,6 +9,16 @@ RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,targe
     && install -D target/dist/meridian /image/usr/bin/meridian \
     && install --directory --owner=65532 --group=65532 --mode=700 /image/var/lib/meridian /image/etc/meridian
 
+# Writes meridian.deb into the current directory: docker build --file node/packaging/Dockerfile --target package --output . .
+FROM build AS build-package
+RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
+    cargo install cargo-deb --version 3.8.0 --locked \
+    && node/packaging/deb.sh \
+    && cp target/packaging/meridian.deb .
+
+FROM scratch AS package
+COPY --from=build-package /src/meridian.deb /
+
 # glibc, certificates of public authorities, and a user that is not root; no shell.
 FROM gcr.io/distroless/cc-debian13:nonroot
 COPY --from=build /image /

@@ -32,7 +32,7 @@ if command -v systemd-analyze >/dev/null 2>&1; then
     cp "$here"/systemd/*.service "$root/usr/lib/systemd/system/"
     cp "$binary" "$root/usr/bin/meridian"
     install -D /bin/sh "$root/bin/sh"
-    for unit in meridian.service meridian-{agent,mirror}@shop.service; do
+    for unit in meridian{,-edge}.service meridian-{agent,mirror}@shop.service; do
         # It exits with 0 even when it finds problems.
         said=$(systemd-analyze verify --man=no --root="$root" $unit 2>&1) || true
         [ -z "$said" ] || fail "systemd-analyze verify: $said"
@@ -53,9 +53,27 @@ reason=$(install_packages pip "$venv" "${tools[@]}") || skip "Dockerfile, chart 
 echo "== Dockerfile"
 "$here/lint.sh"
 
+echo "== the Dockerfile's step that makes the package"
+cargo_deb=$target/cargo-deb/bin
+if [ -x "$cargo_deb/cargo-deb" ] || cargo install --quiet cargo-deb --version 3.8.0 --locked --root "${cargo_deb%/bin}"; then
+    mkdir -p "$work"/{src,stand-in}
+    git -C "$here/../.." ls-files -z | tar --create --directory "$here/../.." --null --files-from - | tar --extract --directory "$work/src"
+    # The programs and cargo-deb are built already.
+    ln -s "$here/proof/stand-ins/cargo.sh" "$work/stand-in/cargo"
+    step=$(sed -n '/ AS build-package$/,/^$/{/^    /p}' "$here/Dockerfile")
+    (cd "$work/src" && REAL_CARGO=$(command -v cargo) FINISHED_PROGRAMS=${binary%/*} CARGO_INSTALL_ROOT=${cargo_deb%/bin} \
+        PATH=$work/stand-in:$PATH:$cargo_deb sh -ec "$step")
+    dpkg-deb --contents "$work/src/meridian.deb" | grep meridian-edge.service >/dev/null || fail "the package lacks the unit of edges"
+else
+    echo "SKIPPED the package: cargo-deb cannot be installed"
+fi
+
 echo "== the manual's job for GitLab"
 sed -n '/^```yaml$/,/^```$/{/^```/!p}' "$here/../../docs/guide/kill-switch-in-ci.md" >"$work/gitlab-ci.yml"
 "$venv/bin/check-jsonschema" --builtin-schema vendor.gitlab-ci "$work/gitlab-ci.yml"
+
+echo "== the action for GitHub"
+"$venv/bin/check-jsonschema" --builtin-schema vendor.github-actions "$here/../../chaos/action.yml"
 
 echo "== chart and Compose file"
 "$venv/bin/check-jsonschema" --builtin-schema vendor.compose-spec "$here/compose.yaml"

@@ -160,6 +160,7 @@ def run_chart(containers):
     pods = {1: "meridian-us-east-0", 2: "meridian-eu-west-0", 3: "meridian-node-3-0", 4: "meridian-node-4-0"}
     values = {
         "regions": regions,
+        "allowUnplacedRegions": True,
         "edges": {"clusterId": "acme"},
         "envFrom": [{"secretRef": {"name": "meridian-secrets"}}],
         "extraVolumes": [{"name": "backups", "persistentVolumeClaim": {"claimName": "backups"}}],

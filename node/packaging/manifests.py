@@ -13,6 +13,10 @@ SIDECAR = yaml.safe_load((CHART / "examples/sidecar.yaml").read_text())
 RELEASE, NAMESPACE = "meridian", "default"
 POD_NAME = "statefulset.kubernetes.io/pod-name"
 
+THREE = {
+    "regions": [{"name": name, "nodes": [node]} for node, name in enumerate(["us-east", "eu-west", "ap-south"], 1)],
+    "allowUnplacedRegions": True,
+}
 MIRROR = {"name": "shop", "args": ["shop/live", "--from=statsig", "--key-file=statsig.key"]}
 EVERYTHING = {
     "regions": [
@@ -55,7 +59,7 @@ SPANNING = {
 
 
 def render(values=None):
-    rendered = helm.Chart.load(CHART).render(values, name=RELEASE, namespace=NAMESPACE)
+    rendered = helm.Chart.load(CHART).render(THREE | (values or {}), name=RELEASE, namespace=NAMESPACE)
     texts = (text for path, text in rendered.items() if path.endswith(".yaml"))
     return [manifest for text in texts for manifest in yaml.safe_load_all(text) if manifest]
 
@@ -159,10 +163,13 @@ def check_spanning(manifests):
 def check_refusals():
     member = {"id": 1, "region": "us-east", "host": "node.example.com"}
     for values, expected in [
+        ({"regions": [{"name": "a", "nodes": [1]}, {"name": "b", "nodeSelector": {"region": "b"}}]}, "b has neither members"),
+        ({"regions": [{"name": "a", "learners": [1]}]}, "has no voter"),
+        ({"allowUnplacedRegions": False}, "no nodeSelector: us-east, eu-west, ap-south"),
         ({"regions": [{"name": "a", "nodes": [1]}, {"name": "b", "learners": [1]}]}, "node 1 is listed twice"),
         ({"regions": [{"name": "a", "nodes": [1], "edges": 1}]}, "edges.clusterId"),
         ({"regions": [{"name": "a", "edges": 1}], "edges": {"clusterId": "acme"}}, "edges.upstreams"),
-        ({"regions": [{"name": "a"}], "mirrors": [MIRROR]}, "MERIDIAN_ENDPOINTS"),
+        ({"regions": [{"name": "a", "nodes": []}], "mirrors": [MIRROR]}, "MERIDIAN_ENDPOINTS"),
         ({"environment": {"MERIDIAN_BACKUP__URL": "file:///var/backups/meridian"}}, "extraVolumeMounts"),
         ({"mirrors": [MIRROR, MIRROR]}, "mirror shop is listed twice"),
         ({"offline": {"node": 1, "args": ["restore"]}}, "stopped=true"),
@@ -182,8 +189,17 @@ def check_refusals():
             raise AssertionError(f"the chart accepts {values}")
 
 
+def check_former_defaults():
+    try:
+        render({"regions": []})
+    except helm.HelmError as error:
+        assert yaml.safe_load(str(error)[str(error).index("regions:\n") :]) == THREE, error
+    else:
+        raise AssertionError("the chart accepts values without regions")
+
+
 if __name__ == "__main__":
-    report = helm.lint(CHART, strict=True)
+    report = helm.lint(CHART, values=THREE, strict=True)
     assert not report["errors"], report
     default, everything, spanning = render(), render(EVERYTHING), render(SPANNING)
     plaintext = render({"regions": [{"name": "a", "nodes": [7, 9], "edges": 1}], "tls": False, "edges": {"clusterId": "acme"}})
@@ -193,6 +209,9 @@ if __name__ == "__main__":
     check_access(everything)
     check_spanning(spanning)
     check_refusals()
+    check_former_defaults()
+    survivor = render({"regions": [{"name": "a", "nodes": [1]}, {"name": "b", "nodes": []}], "allowUnplacedRegions": False})
+    assert len(of_kind(survivor, "StatefulSet")) == 1
     render({"environment": {"MERIDIAN_BACKUP__URL": "file:///mnt"}, "extraVolumeMounts": [{"name": "a", "mountPath": "/mnt/"}]})
     kubernetes_validate.validate(SIDECAR, KUBERNETES[-1], strict=True)
     assert "each other's keys" in notes({"regions": [{"name": "a", "nodes": [7, 9]}]}) and "Warning" not in notes(EVERYTHING)

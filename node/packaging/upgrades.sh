@@ -53,6 +53,7 @@ YAML
 done
 cat >values.yaml <<'YAML'
 regions: [{ name: us-east, nodes: [1], edges: 2 }, { name: eu-west, nodes: [2] }, { name: ap-south, voters: [3] }]
+allowUnplacedRegions: true
 edges: { clusterId: acme }
 storage: { className: disks }
 YAML

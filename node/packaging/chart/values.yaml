@@ -1,23 +1,18 @@
 # The regions that this Kubernetes cluster has nodes in, each with the ids of its nodes. The files of node 1 are in the
 # Secret RELEASE-node-1, as `meridian init` makes them; see docs/operations/kubernetes.md.
-# Node ids are permanent: append new ones, and never change existing ones.
-regions:
-  - name: us-east
-    # One StatefulSet, RELEASE-REGION. List one node, because the pods of a StatefulSet mount the same Secrets.
-    nodes: [1]
-    # Further members, each with a StatefulSet RELEASE-node-ID and only its own Secret.
-    voters: []
-    learners: []
-    # The number of edges.
-    edges: 0
-    # Such as topology.kubernetes.io/region: us-east-1
-    nodeSelector: {}
-  - name: eu-west
-    nodes: [2]
-    nodeSelector: {}
-  - name: ap-south
-    nodes: [3]
-    nodeSelector: {}
+# `meridian init` also writes values to begin with. Node ids are permanent: append new ones, and never change existing ones.
+regions: []
+#  - name: us-east
+#    # One StatefulSet, RELEASE-REGION. List one node, because the pods of a StatefulSet mount the same Secrets.
+#    nodes: [1]
+#    # Further members, each with a StatefulSet RELEASE-node-ID and only its own Secret.
+#    voters: []
+#    learners: []
+#    # The number of edges. SDKs without a sidecar need them, because a node's Service cannot fail over.
+#    edges: 2
+#    nodeSelector: { topology.kubernetes.io/region: us-east-1 }
+# Lets several regions do without a nodeSelector, as in kind or minikube. They may then all run in one zone.
+allowUnplacedRegions: false
 
 # For a cluster that spans Kubernetes clusters: the members of all releases, as the same list in each.
 # Those that this release runs get a Service RELEASE-node-ID. Edges and mirrors reach all of them by their hosts.

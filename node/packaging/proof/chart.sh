@@ -30,12 +30,13 @@ cat >values.yaml <<'JSON'
   "regions": [{"name": "us-east", "nodes": [1]}, {"name": "eu-west", "nodes": [2]}, {"name": "ap-south", "nodes": [3]}],
   "envFrom": [{"secretRef": {"name": "meridian-secrets"}}],
   "antiAffinity": "preferred",
+  "allowUnplacedRegions": true,
   "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}},
   "networkPolicy": {"enabled": true},
   "serviceAccount": {"create": true}
 }
 JSON
-type_commands Install '/^meridian init/s/$/ --output json >init.json/; s/…/$(jq --raw-output .join_token init.json)/'
+type_commands Install '/^meridian init/s/$/ --output json >init.json/'
 # Defines the functions `upgrade` and `offline`.
 type_commands "Recover or restore" '/() {/!d'
 MERIDIAN_TOKEN=$(jq --raw-output .operator_token init.json)

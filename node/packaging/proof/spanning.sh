@@ -55,7 +55,7 @@ antiAffinity: preferred
 edges: { clusterId: acme }
 $(sed -n '/^members:$/,/^```$/ { /^```$/!p }' docs/operations/kubernetes.md)
 YAML
-type_commands "$heading" '/roll.sh/d; /^meridian init/s/$/ --output json >init.json/; s/…/$(jq --raw-output .join_token init.json)/' >"$work/install.log"
+type_commands "$heading" '/roll.sh/d; /^meridian init/s/$/ --output json >init.json/' >"$work/install.log"
 MERIDIAN_TOKEN=$(jq --raw-output .operator_token init.json)
 # These begin with us-east, so the operator's first node is the one that is lost later.
 MERIDIAN_ENDPOINTS=$(sed -n 's/^Agents and operators: MERIDIAN_ENDPOINTS=//p' "$work/install.log" | grep ^us-east)
@@ -66,7 +66,7 @@ meridian status
 on_machine us-east curl --silent --insecure https://10.0.1.2:6443 >/dev/null
 ! on_machine eu-west curl --silent --insecure --max-time 2 https://10.0.1.2:6443 || fail "eu-west reaches the machine of us-east"
 refusal=$(helm --kube-context us-east upgrade meridian node/packaging/chart -f values.yaml 2>&1) || true
-[[ $refusal == *regions*minItems* ]] || fail "an upgrade without the region's file is not refused: $refusal"
+[[ $refusal == *"the values have no regions"* ]] || fail "an upgrade without the region's file is not refused: $refusal"
 
 section "each region gets an edge with an SDK behind it, and us-east a mirror"
 meridian project create shop

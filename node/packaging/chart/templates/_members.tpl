@@ -1,5 +1,6 @@
 {{/* The StatefulSets, as a JSON list. Each has its region, and the ids of its pods by ordinal. */}}
 {{- define "meridian.sets" -}}
+{{- include "meridian.checks" . }}
 {{- $sets := list }}
 {{- $ids := list }}
 {{- range $region := .Values.regions }}

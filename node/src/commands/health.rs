@@ -52,7 +52,9 @@ pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, an
             Check::Fresh => ("fresh", "healthz", config_service_server::SERVICE_NAME),
         };
         // Beside an agent, MERIDIAN_ENDPOINTS names the agent's upstream.
-        let admin = if admin.is_none() && global.has_endpoints_from_environment() {
+        let is_beside_agent = admin.is_none() && global.has_endpoints_from_environment();
+        let place = if is_beside_agent { " on this machine (--endpoints asks a node instead)" } else { "" };
+        let admin = if is_beside_agent {
             Some(LOCAL_ADMIN.parse().map_err(|error| anyhow!("{error}"))?)
         } else {
             admin
@@ -67,7 +69,7 @@ pub fn run(global: Global, Args { check, admin }: Args) -> BoxFuture<'static, an
         tokio::time::timeout(global.deadline, probe)
             .await
             .unwrap_or_else(|_| Err(anyhow!("no response within {:?}", global.deadline)))
-            .with_context(|| format!("{node} is not {word}"))?;
+            .with_context(|| format!("{node} is not {word}{place}"))?;
         Ok(if global.output == OutputFormat::Json {
             serde_json::json!({ "address": node, "check": word, "ok": true }).to_string()
         } else {

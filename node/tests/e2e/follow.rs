@@ -127,10 +127,11 @@ fn follow_failed_write_holds_rollout_until_it_succeeds() {
 
 #[test]
 fn follow_failed_reload_restores_old_file() {
-    let (at, mut follow) = following("reloaded", &["--reload", "cat {} >> {}.seen; ! grep 2 {}"]);
+    let (at, mut follow) =
+        following("reloaded", &["--reload", r#"cat {} >> "$(dirname {})/seen"; ! grep 2 {}"#]);
     at.cluster.publish(&at.environment, "json", "[2]", &[]).ok();
     assert_eq!(follow.json_line()["reason"], "the reload failed: [2]");
-    assert_eq!([read(&at, FILE), read(&at, &format!("{FILE}.seen"))], ["[1]", "[2][1]"]);
+    assert_eq!([read(&at, FILE), read(&at, "seen")], ["[1]", "[2][1]"]);
     follow.kill();
 }
 
@@ -282,8 +283,8 @@ fn follow_leaves_nothing_beside_the_file() {
 fn follow_check_without_a_path_judges_the_installed_file() {
     let at = Fixture::staged("installed", "json", "[9]");
     let (file, loaded) = (at.path(FILE), at.path("loaded"));
-    let check = format!("! grep 9 {}", file.display());
-    let reload = format!("cat {} >> {}", file.display(), loaded.display());
+    let check = format!("! grep 9 {file:?}");
+    let reload = format!("cat {file:?} >> {loaded:?}");
     let mut follow = start(&at, &["--check", &check, "--reload", &reload]);
     assert_eq!(follow.json_line()["result"], "rejected");
     assert!(!file.exists());
@@ -361,7 +362,7 @@ fn follow_names_the_copy_of_an_edit_from_before_its_first_start() {
     at.write(FILE, "by hand");
     let mut follow = start(&at, &["--keep-edits"]);
     let edited = format!("{FILE}.edited");
-    follow.wait_says(&edited);
+    follow.wait_says("/edited");
     assert_eq!(follow.json_line()["version"], 1);
     publish_now(&at, "[2]");
     assert_eq!(follow.json_line()["version"], 2);

@@ -7,6 +7,10 @@ fn health(node: &Node, check: &str) -> CommandOutput {
     meridian(&["health", check, "--admin", &node.listen.admin.to_string()])
 }
 
+fn over_grpc(node: &Node, words: &[&str]) -> CommandOutput {
+    meridian(&[&["health", "--endpoints", &node.listen.grpc.to_string()], words].concat())
+}
+
 fn healthz(node: &Node) -> u16 {
     http_get(&node.listen.http.to_string(), "/healthz").unwrap().0
 }
@@ -21,23 +25,24 @@ fn health_without_peers_separates_live_ready_and_fresh() {
     node.wait_unready("no membership");
     health(node, "live").ok();
     health(node, "ready").fails(1, &["is not ready: no membership"]);
-    node.meridian(&["health"]).fails(1, &["is not ready"]);
+    over_grpc(node, &[]).fails(1, &["is not ready"]);
 
     peer.start_ready();
-    until("the node is fresh", || healthz(node) == 200 && node.meridian(&["health", "fresh"]).code == 0);
+    until("the node is fresh", || healthz(node) == 200 && over_grpc(node, &["fresh"]).code == 0);
     meridian(&["health", "--admin", &node.listen.grpc.to_string()]).fails(1, &["check the port"]);
     peer.kill();
     until("the node is stale", || healthz(node) == 503);
     health(node, "fresh").fails(1, &["stale"]);
     health(node, "ready").ok();
-    assert_eq!(node.meridian(&["health", "--output", "json"]).json()["check"], "ready");
+    assert_eq!(over_grpc(node, &["--output", "json"]).json()["check"], "ready");
 }
 
 #[test]
 fn health_over_grpc_verifies_certificate() {
     let cluster = InitCluster::start_in(["a", "b", "c"], &[]);
-    until("the node reports ready", || cluster.meridian(&[CA], &["health"]).code == 0);
-    cluster.meridian(&[], &["health"]).fails(1, &["certificate"]);
+    let line = ["health", "--endpoints", cluster.output["endpoints"][0].as_str().unwrap()];
+    until("the node reports ready", || cluster.meridian(&[CA], &line).code == 0);
+    cluster.meridian(&[], &line).fails(1, &["certificate"]);
 }
 
 /// Starts a learner in region `r2`, and waits until it is drained without ever being ready.
@@ -56,7 +61,7 @@ fn join_drained(cluster: &ManualCluster) -> Node {
 #[test]
 fn node_joining_drained_region_is_live_and_drained() {
     let cluster = ManualCluster::seeded(2, "1");
-    cluster.meridian(&["drain", "--region", "r2"]).ok();
+    cluster.meridian(&["drain", "--region", "r2", "--force"]).ok();
     let joined = join_drained(&cluster);
     health(&joined, "live").ok();
     assert_eq!(healthz(&joined), 503);

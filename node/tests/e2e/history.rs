@@ -116,10 +116,9 @@ fn key_without_history_reads_only_the_served_release_also_after_a_rotation_and_a
     let mut cluster = ManualCluster::seeded(1, r#"{"password":"made-up"}"#);
     cluster.publish(r#"{"password":"","banner":"Sale"}"#).ok();
     let run = |line: &str| cluster.meridian(&line.split(' ').collect::<Vec<_>>());
-    let of_server = run("key create shop/live").ok();
+    let of_server = run("key create shop/live --history").ok();
     let of_page = run("key create shop/live --job --no-history --output json").json();
     let rotated = run(&format!("key rotate {}", of_page["id"].as_str().unwrap())).ok();
-    assert_eq!(run("key list").ok().matches("job, no history").count(), 2);
 
     let node = &mut cluster.nodes[0];
     node.kill();

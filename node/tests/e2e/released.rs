@@ -277,8 +277,11 @@ impl Interface {
 
         // HTTP responses and SDK events.
         let http = cluster.nodes[0].listen.http.to_string();
-        let key =
-            cluster.meridian(&["key", "create", "shop/live", "--deadline", "1m"]).ok().trim().to_owned();
+        let key = cluster
+            .meridian(&["key", "create", "shop/live", "--history", "--deadline", "1m"])
+            .ok()
+            .trim()
+            .to_owned();
         let (bearer, api_key) = (format!("authorization: Bearer {key}"), format!("statsig-api-key: {key}"));
         // Uses an empty environment, because Statsig requests are refused for a document of another format.
         let empty = cluster.meridian(&["key", "create", "shop/drill", "--deadline", "1m"]).ok();

@@ -39,8 +39,10 @@ fn assert_private(path: &Path) {
 fn waiver_after_each_restore_reaches_clients_of_lost_versions() {
     let mut cluster = ManualCluster::seeded(1, "1");
     cluster.publish("2").ok();
-    let bearer =
-        format!("authorization: Bearer {}", cluster.meridian(&["key", "create", "shop/live"]).ok().trim());
+    let bearer = format!(
+        "authorization: Bearer {}",
+        cluster.meridian(&["key", "create", "shop/live", "--history"]).ok().trim()
+    );
     let token = cluster.meridian(&["operator", "create", "edges", "--role", "edge"]).ok();
     let mut edge = cluster.edge(0, &cluster.endpoints(), token.trim());
     edge.start_ready();

@@ -100,11 +100,11 @@ fn refused_light_clients_are_failed_reads_and_lack_the_stop() {
 
     let stop = "flag stop shop/live cart --now --reason INC-812 --wait";
     let said = run(&cluster, stop);
-    assert!(said.contains("these do not have it") && said.contains("was refused by a limit"), "{said}");
+    assert!(said.contains("pending: ") && said.contains("was refused by a limit"), "{said}");
     run(&cluster, &format!("limit clear --key {id}"));
     until("all clients are served", || {
         fetch_from(node, &key, newcomers.clone().chain([7])) > newcomers.len()
     });
     let said = run(&cluster, stop);
-    assert!(!said.contains("lack") && said.contains("the kill switch was sent to"), "{said}");
+    assert!(!said.contains("missing") && said.contains("the kill switch was sent to"), "{said}");
 }

@@ -27,6 +27,10 @@ pub(crate) trait GrpcServer {
         Endpoint::from_shared(format!("http://{}", self.grpc_address())).unwrap().connect_lazy()
     }
 
+    fn admin_v2(&self) -> meridian_proto::admin_v2::admin_service_client::AdminServiceClient<Channel> {
+        meridian_proto::admin_v2::admin_service_client::AdminServiceClient::new(self.channel())
+    }
+
     fn admin(&self) -> AdminServiceClient<Channel> {
         AdminServiceClient::new(self.channel())
     }

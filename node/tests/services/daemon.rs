@@ -139,7 +139,9 @@ impl Cluster {
         client.create_project(CreateProjectRequest { project: shop(), ..Default::default() }).await.unwrap();
         let request = CreateEnvironmentRequest { project: shop(), environment: live(), ..Default::default() };
         client.create_environment(request).await.unwrap();
-        let key = client.create_key(new_key(KEY, None)).await.unwrap();
+        let mut request = meridian_proto::admin_v2::IssueKeyRequest::default();
+        (request.base, request.history) = (Some(new_key(KEY, None)), true);
+        let key = client.issue_key_with(request).await.unwrap().key.unwrap();
         for node in &self.nodes {
             let request = meridian_proto::admin::ListKeysRequest::default();
             until("the key is everywhere", async || {

@@ -164,7 +164,10 @@ async fn event_counts_list_unreachable_node() {
 async fn client_sdk_sends_key_and_coding_in_query() {
     let cluster = Cluster::start(&["a"], &[]).await;
     let node = &cluster.nodes[0];
-    node.add_key(new_key("client-of+the/web&shop=1", None)).await;
+    let mut request = meridian_proto::admin_v2::IssueKeyRequest::default();
+    (request.base, request.no_history) = (Some(new_key("client-of+the/web&shop=1", None)), true);
+    request.set_kind(meridian_proto::admin_v2::KeyKind::Job);
+    node.admin_v2().issue_key(operator(request)).await.unwrap();
     let query = "k=client-of%2Bthe%2Fweb%26shop%3D1&st=js-on-device-eval-client&sv=3.33.5&ec=2";
     let specs = daemon::get(node.listen.http, &format!("/v1/download_config_specs?{query}"), &[]).await;
     assert_eq!(specs.json()["has_updates"], true);

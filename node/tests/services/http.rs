@@ -17,7 +17,7 @@ use tower::ServiceExt as _;
 
 use crate::client::*;
 use crate::daemon::until;
-use crate::node::{KEY, Node, limits};
+use crate::node::{KEY, Node, limits, operator};
 
 pub(crate) fn get(node: &Node, path: &str) -> RequestBuilder {
     let url = format!("http://{}/v1/projects/shop/environments/live/{path}", node.http);
@@ -151,6 +151,10 @@ async fn version_url_is_immutable_and_respects_pointer() {
     for document in ["[1]", "[2]", "[3]"] {
         node.publish(Format::Json, document).await;
     }
+    node.revoke(KEY).await;
+    let mut request = meridian_proto::admin_v2::IssueKeyRequest::default();
+    (request.base, request.history) = (Some(new_key(KEY, None)), true);
+    node.admin_v2().issue_key(operator(request)).await.unwrap();
     let answer = fetch(&node, "versions/1").await;
     assert_eq!(answer.headers()[CACHE_CONTROL], "private, max-age=31536000, immutable");
     assert_eq!(answer.headers()[VARY], "accept-encoding, authorization");

@@ -242,7 +242,7 @@ async fn operator_cannot_grant_more_than_own_rights() {
     let refused = admin.create_operator(by_alice(longer)).await.unwrap_err();
     assert_refused(&refused, PermissionDenied, "a token cannot grant a longer validity than its own");
     let bob = admin.create_operator(by_alice(request)).await.unwrap().into_inner().operator.unwrap();
-    assert_eq!(bob.expires_at_ms, Some(bob.created_at_ms + DAY_MS), "as long as they have themselves");
+    assert_eq!(bob.expires_at_ms, alice.expires_at_ms, "it ends with its creator");
 
     // An operator cannot revoke tokens outside of its scope.
     let of_all = node.add_operator("token-for-everything", Role::Reader, &[]).await;

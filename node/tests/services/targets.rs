@@ -62,8 +62,15 @@ async fn bind(node: &impl GrpcServer, key: CreateKeyRequest) -> Result<CreateBou
 async fn start() -> Node {
     let node = Node::start().await;
     node.publish(Format::Statsig, &project(0, 0)).await;
-    assert_eq!(bind(&node, new_key(WEB, None)).await.unwrap().warnings, []);
+    bind_with_history(&node).await;
     node
+}
+
+async fn bind_with_history(node: &Node) {
+    let mut request = meridian_proto::admin_v2::IssueKeyRequest::default();
+    (request.base, request.targets, request.history) =
+        (Some(new_key(WEB, None)), vec!["web".to_owned()], true);
+    assert_eq!(node.admin_v2().issue_key(operator(request)).await.unwrap().into_inner().warnings, []);
 }
 
 async fn fetch(http: SocketAddr, path: &str) -> Answer {
@@ -312,7 +319,7 @@ async fn document_without_index_never_reaches_bound_key() {
     let assert_too_many = |status: Status| assert_eq!(refusal(&status).reason, "too-many-objects");
     assert_too_many(bind(&node, new_key(WEB, None)).await.unwrap_err());
     node.publish(Format::Statsig, &project(0, 0)).await;
-    bind(&node, new_key(WEB, None)).await.unwrap();
+    bind_with_history(&node).await;
     assert_too_many(
         node.admin().publish(accepting_all(operator(publish(Format::Json, &huge)))).await.unwrap_err(),
     );

@@ -124,7 +124,7 @@ impl From<Message> for Node {
             is_leader: node.is_leader,
             term: answered(node.term),
             applied_index: answered(node.applied_index),
-            lag: answered(node.lag).filter(|_| node.applied_index > 0),
+            lag: if node.applied_index > 0 { answered(node.lag) } else { None },
             fresh_as_of: answered(node.fresh_as_of_ms),
             healthy: node.healthy,
             pid: Some(node.pid).filter(|pid| *pid != 0),

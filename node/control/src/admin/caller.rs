@@ -289,7 +289,7 @@ impl Caller {
         self.operator.must_somewhere(role).map_err(|lack| self.refused(&lack))
     }
 
-    fn has(&self, role: Role, project: Option<&Name>) -> Result<(), Status> {
+    pub(super) fn has(&self, role: Role, project: Option<&Name>) -> Result<(), Status> {
         self.operator.must(role, project).map_err(|lack| self.refused(&lack))
     }
 
@@ -325,8 +325,9 @@ impl Caller {
             (Some(longest_ms), Some(_)) => {
                 self.access().auth.denials().note(Reason::Role, self.addresses.seen, Some(&self.operator));
                 Err(Status::permission_denied(format!(
-                    "valid_for_ms is more than the {longest_ms} ms that {} was given: a token cannot grant a longer validity than its own",
-                    self.operator
+                    "{} was made for {}, and a token cannot grant a longer validity than its own: ask for less, or let an admin do it",
+                    self.operator,
+                    meridian_model::rollout::duration_text(longest_ms.next_multiple_of(1_000))
                 )))
             }
         }

@@ -20,7 +20,7 @@ use crate::writes::{Conflict, Options, To, What, Write, WriteError};
 pub(crate) mod list;
 pub(crate) mod pending;
 pub(super) mod policy;
-pub(crate) mod wire;
+mod wire;
 
 /// The audit records that are searched for the first attempt of a retry. Each one has to be decoded.
 const MAX_SEARCHED_RECORDS: usize = 1_000;

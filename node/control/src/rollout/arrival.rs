@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_api::views::is_running;
-use meridian_model::rollout::Rollout;
+use meridian_model::rollout::{Rollout, RolloutState};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name, Version};
 use meridian_proto::admin::RolloutProgress;
@@ -15,7 +15,6 @@ use meridian_serve::now_ms;
 
 use super::rule::are_too_many;
 use super::survey::{MAX_LAGGARDS, Survey};
-use crate::admin::rollout::wire;
 
 const MILLION: u64 = 1_000_000;
 
@@ -105,7 +104,7 @@ impl Survey {
         let mut additions = self.additions(at, asked);
         let reports = self.reports(at, asked, additions.reported_clients > 0);
         // With stages, the guards decide.
-        let acceptance = reports.iter().map(Reports::acceptance).max().filter(|_| rollout.is_none());
+        let acceptance = if rollout.is_none() { reports.iter().map(Reports::acceptance).max() } else { None };
         let acceptance = acceptance.unwrap_or(Acceptance::Accepted);
         additions.is_rejected = acceptance == Acceptance::Rejected;
 
@@ -165,7 +164,7 @@ impl Survey {
 /// The state of a version, and why it has ended.
 fn state(directory: &Directory, at: &EnvironmentRef, version: Version) -> (State, String) {
     if let Some(rollout) = own_rollout(directory, at, version) {
-        return (wire::state(rollout.state), rollout.reason.clone());
+        return (state_to_proto(rollout.state), rollout.reason.clone());
     }
     let previous = directory.rollouts_at(at).and_then(|row| row.previous.as_ref());
     if previous.is_some_and(|previous| version < previous.version) {
@@ -175,6 +174,17 @@ fn state(directory: &Directory, at: &EnvironmentRef, version: Version) -> (State
     match later.find_map(|release| release.rollback_of.filter(|restored| *restored < version)) {
         Some(restored) => (State::Superseded, format!("rollback to version {restored}")),
         None => (State::Done, String::new()),
+    }
+}
+
+pub(crate) fn state_to_proto(state: RolloutState) -> State {
+    match state {
+        RolloutState::Baking => State::Baking,
+        RolloutState::Paused => State::Paused,
+        RolloutState::Done => State::Done,
+        RolloutState::Reverted => State::Reverted,
+        RolloutState::Aborted => State::Aborted,
+        RolloutState::Superseded => State::Superseded,
     }
 }
 

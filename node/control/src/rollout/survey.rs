@@ -336,7 +336,7 @@ impl Survey {
             if rollout.is_running() && rollout.policy.is_canary_stage(stage) && is_exposed {
                 return Some(rollout.newest);
             }
-            answers().map(|it| it.serves).min().filter(|_| node.silent_ms.is_none() && !node.is_ahead)
+            if node.silent_ms.is_some() || node.is_ahead { None } else { answers().map(|it| it.serves).min() }
         };
         let nodes = self.of_stage(at, rollout, stage).into_iter().map(|(node, _)| node);
         let served: Vec<_> = nodes.map(served).collect();

@@ -129,7 +129,7 @@ mod tests {
             &Pins { is_one_environment: true, pins, environments: details.environments, state_version: 4 },
             "ID             PINNED  VERSION  BY       SINCE   REASON\n\
              gate/checkout  off     43       on-call  2h ago  INC\\n812\n",
-            r#"{"pins":[{"project":"shop","environment":"live","id":"gate/checkout","cause":"off","version":43,"by":"on-call","reason":"INC\n812","time_ms":1727992800000,"emergency":false,"ends_with":null,"summary":"off","text":""}],"environments":[{"project":"shop","environment":"live","source":null,"pin_count":1,"queued_count":0}],"state_version":4}"#,
+            r#"{"pins":[{"project":"shop","environment":"live","id":"gate/checkout","cause":"off","version":43,"by":"on-call","reason":"INC\n812","time_ms":1727992800000,"emergency":false,"ends_with":null,"summary":"off","text":""}],"environments":[{"project":"shop","environment":"live","source":null,"pin_count":1,"queued_count":0,"stop_count":0}],"state_version":4}"#,
         );
     }
 }

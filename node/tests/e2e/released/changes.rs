@@ -74,7 +74,7 @@ const COMMANDS: &[(&str, i32)] = &[
     ("plan {dir}/git", 0),
     ("audit tail --limit 100", 0),
     ("bench objects --objects 200 --rounds 1", 0),
-    ("health", 0),
+    ("health --endpoints {grpc}", 0),
     ("backup {dir}/backup", 0),
 ];
 

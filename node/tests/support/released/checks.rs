@@ -58,8 +58,11 @@ pub(crate) fn check(mut recorded: Answer, bench: &Workbench, edge: &Node, ignore
     assert!(today.values.len() >= recorded.values.len(), "{ask:?}: {:#?}", today.values);
     for (then, now) in recorded.values.iter_mut().zip(&today.values) {
         remove_fields(then, ignored);
-        // 0.7.0 has dropped these.
-        remove_fields(then, &["pin_mode", "unguarded_switches"]);
+        // 0.7.0 has dropped these, or asks the nodes for them.
+        remove_fields(
+            then,
+            &["pin_mode", "unguarded_switches", "oldest_stops", "clients", "updated_clients", "serves"],
+        );
         match ask {
             Ask::Command(_) => assert_contains(now, then, &format!("{ask:?} ")),
             // A payload with more members would show a bound key what it must not read.

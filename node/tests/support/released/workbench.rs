@@ -62,15 +62,15 @@ impl Workbench {
         self.run_as(OPERATOR_TOKEN, line)
     }
 
-    /// `{dir}` is the directory, `{config}` the node's configuration, and `{data}` its data directory.
+    /// `{dir}` is the directory, `{config}` the node's configuration, `{data}` its data directory, and `{grpc}` its address.
     pub(crate) fn run_as(&self, token: &str, line: &str) -> CommandOutput {
         let node = &self.cluster.nodes[0];
         let paths =
             [("{dir}", self.directory.path()), ("{config}", &node.config), ("{data}", &node.data_dir)];
         let expand = |word: &str| {
-            paths
-                .iter()
-                .fold(word.to_owned(), |word, (name, path)| word.replace(name, path.to_str().unwrap()))
+            paths.iter().fold(word.replace("{grpc}", &node.listen.grpc.to_string()), |word, (name, path)| {
+                word.replace(name, path.to_str().unwrap())
+            })
         };
         let words: Vec<_> = line.split(' ').map(expand).collect();
         let words: Vec<_> = words.iter().map(String::as_str).chain(COMMON_FLAGS).collect();

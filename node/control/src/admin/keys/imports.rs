@@ -1,7 +1,7 @@
 //! Limits an imported secret to the rights that it has at its vendor. No message quotes the secret.
 
 use meridian_api::vendor_secret::{SEVERAL_PROJECTS, VendorSecret};
-use meridian_model::{EnvironmentRef, Format, KeyKind, Targets};
+use meridian_model::{EnvironmentRef, KeyKind, Targets};
 use serde::Deserialize;
 use tonic::Status;
 
@@ -77,12 +77,11 @@ pub(super) async fn check_environment(
         return Ok(());
     };
     let view = caller.view()?;
-    let Some(served) =
-        view.served(at).filter(|served| named != "*" && served.release.format == Format::Unleash)
-    else {
+    let Some(served) = view.served(at) else { return Ok(()) };
+    if named == "*" {
         return Ok(());
-    };
-    // Unleash writes its environment into each document.
+    }
+    // Unleash writes its environment into each document, and no other format has this member.
     let document = caller.access().renderings.plain(served).await?;
     match serde_json::from_slice::<Document>(&document) {
         Ok(Document { query }) if query.environment != named => Err(Status::invalid_argument(format!(

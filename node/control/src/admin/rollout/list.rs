@@ -114,7 +114,9 @@ async fn describe_rows(
     for (at, row) in &rows {
         let Some(last) = &row.last else { continue };
         let mut additions = wire::rollout_additions(directory, last, &known);
-        if let Some(survey) = survey.filter(|_| last.is_running() || awaited.is_some()) {
+        if let Some(survey) = survey
+            && (last.is_running() || awaited.is_some())
+        {
             let stages = 1..=last.policy.stage_count();
             additions.answers = stages.map(|stage| survey.stage_answers(at, last, stage)).collect();
         }

@@ -1,17 +1,16 @@
 //! Converts policies and rollouts between the model and the admin API.
 
-use meridian_model::rollout::{
-    CANARY_STAGE, GuardMode, Limits, Policy, Rollout, RolloutState, Signal, Verdict,
-};
+use meridian_model::rollout::{CANARY_STAGE, GuardMode, Limits, Policy, Rollout, Signal, Verdict};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name, Refusal};
-use meridian_proto::admin::rollout::{Stage, State};
+use meridian_proto::admin::rollout::Stage;
 use meridian_proto::admin::{self, RolloutPolicy, rollout_policy};
 use meridian_proto::admin_v2::{PolicyAdditions, RolloutAdditions};
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
 use super::policy::Regions;
+use crate::rollout::arrival;
 use crate::status;
 
 pub(super) fn policy(name: &Name, policy: &Policy) -> RolloutPolicy {
@@ -132,7 +131,7 @@ pub(super) fn rollout(directory: &Directory, at: &EnvironmentRef, rollout: &Roll
         author: release.map(|release| release.author.clone()).unwrap_or_default(),
         message: release.map(|release| release.message.clone()).unwrap_or_default(),
         policy: rollout.policy_name.to_string(),
-        state: state(rollout.state).into(),
+        state: arrival::state_to_proto(rollout.state).into(),
         stage: rollout.stage(),
         stages: (1..=rollout.policy.stage_count()).map(stage).collect(),
         bake_ms: rollout.bake_s() * 1_000,
@@ -178,17 +177,6 @@ pub(super) fn other_regions(policy: &Policy, known: &Regions) -> Vec<String> {
     let is_other =
         |region: &&String| policy.stages.iter().flatten().all(|named| named.as_str() != region.as_str());
     known.keys().filter(is_other).cloned().collect()
-}
-
-pub(crate) fn state(state: RolloutState) -> State {
-    match state {
-        RolloutState::Baking => State::Baking,
-        RolloutState::Paused => State::Paused,
-        RolloutState::Done => State::Done,
-        RolloutState::Reverted => State::Reverted,
-        RolloutState::Aborted => State::Aborted,
-        RolloutState::Superseded => State::Superseded,
-    }
 }
 
 fn verdict(Verdict { signal, stage, time_ms, reason }: &Verdict) -> String {

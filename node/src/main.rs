@@ -66,7 +66,7 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
         Command::Man { directory } => manual::write_pages(&directory)?,
         Command::Version => print(&format!("meridian {}", cli::version()))?,
         Command::Token => print(&token::run(as_json)?)?,
-        Command::Init(args) => print(&init::run(args, as_json)?)?,
+        Command::Init(args) => print(&block_on(init::run(global, args))??)?,
         Command::Cert(command) => print(&cert::run(command, as_json)?)?,
         Command::Bundle(command) => print(&bundle::run(command, as_json)?)?,
         Command::Backup(command) => {

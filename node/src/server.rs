@@ -17,6 +17,7 @@ use futures::FutureExt as _;
 use futures::future::LocalBoxFuture;
 use meridian_control::backup;
 use meridian_control::http::console;
+use meridian_proto::raft::Backups;
 use meridian_replication::platform::{self, adopt};
 use meridian_replication::{FatalError, Handle, Options, PeerTls, StartError};
 use meridian_serve::adoption::RegistryFile;
@@ -259,10 +260,12 @@ async fn run_with(
     tasks.spawn("shared samples", Policy::Dispensable, shared);
     frontend.push_metrics(&config, metrics, &tasks)?;
     if let Some(reloader) = reloader {
-        reloader.spawn(&config, &frontend, &tasks);
+        reloader.spawn(&config, &frontend, Some(handle.clone()), &tasks);
     }
-    if let Some(config) = config.backup {
-        let schedule = backup::schedule::run(handle.clone(), config, backup_metrics, stopping.clone());
+    handle.report_settings(config.shared);
+    handle.report_backups(Backups::default(), 0);
+    if let Some(backup) = config.backup {
+        let schedule = backup::schedule::run(handle.clone(), backup, backup_metrics, stopping.clone());
         tasks.spawn("backup schedule", Policy::Dispensable, schedule.map(Ok::<(), Infallible>));
     }
     tasks.spawn("catch-up log", Policy::Dispensable, catch_up::log(health.clone(), stopping.clone()));

@@ -39,7 +39,8 @@ pub const LIST_PINS_STATE_VERSION: u32 = 9;
 /// The state version from which a key can be without history.
 pub const NO_HISTORY_STATE_VERSION: u32 = 7;
 
-/// The state version from which a job's key can be without history on a server, and an admin can extend a token that its holder cannot.
+/// The state version from which a job's key can be without history on a server, an admin can extend a token that its holder cannot,
+/// and the cluster remembers retired first tokens.
 pub const CREDENTIALS_STATE_VERSION: u32 = 9;
 
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves

@@ -11,6 +11,7 @@ use futures::future::join_all;
 use futures::stream::{BoxStream, FuturesUnordered};
 use meridian_proto::admin::Vitals;
 use meridian_proto::admin::node::Service;
+use meridian_proto::admin_v2::SharedSetting;
 use meridian_proto::raft as proto;
 use meridian_proto::raft::{
     ActivityRequest, ActivityResponse, SampledRequest, ServiceLevelsRequest, ServiceLevelsResponse,
@@ -207,9 +208,15 @@ impl Handle {
         self.state.daemon.status.lock().certificate_lives_ms = lives_ms;
     }
 
-    /// Sets how many scheduled backups have failed in a row.
-    pub fn report_failed_backups(&self, count: u64) {
-        self.state.daemon.status.lock().failed_backups = count;
+    /// Sets the schedule of backups in this node's status, and how many have failed in a row.
+    pub fn report_backups(&self, backups: proto::Backups, failed_count: u64) {
+        let mut status = self.state.daemon.status.lock();
+        (status.backups, status.failed_backups) = (Some(backups), failed_count);
+    }
+
+    /// Adds or replaces these shared settings in this node's status.
+    pub fn report_settings(&self, settings: impl IntoIterator<Item = (String, SharedSetting)>) {
+        self.state.daemon.status.lock().shared_settings.extend(settings);
     }
 
     /// `None` until the node has measured its disk.

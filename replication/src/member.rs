@@ -195,6 +195,7 @@ impl MemberState {
         reported.snapshot_postponed = self.store.snapshot_error().unwrap_or_default();
         reported.sync_ms = millis(self.store.flushes.latency());
         reported.oldest_edge = self.catalog.edge_versions().oldest_message();
+        reported.settings = Some(self.coordinator.settings.clone());
         reported.authorities = self.peers.authorities();
         reported.rivals = self.local.lookout.rivals();
         reported.reverted_voters = self.peers.reverted(self.raft.membership().voter_ids());

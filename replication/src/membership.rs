@@ -19,6 +19,7 @@ pub(crate) mod change;
 pub(crate) mod enrollment;
 pub(crate) mod execute;
 pub(crate) mod failover;
+mod first_tokens;
 pub(crate) mod history;
 pub(crate) mod join;
 pub(crate) mod leadership;

@@ -15,6 +15,7 @@ use meridian_client::proto::text;
 use meridian_client::{Endpoint, Error, Secret};
 use serde::{Deserialize, Serialize};
 
+use crate::credential_files::TlsFiles;
 use crate::names::beginning;
 use crate::pipeline::Pipeline;
 use crate::token::TokenSource;
@@ -223,6 +224,29 @@ impl Contexts {
             self.folder().display()
         ))
     }
+}
+
+/// Stores the context of a new cluster. It neither replaces a context nor selects one.
+pub fn create_context(
+    name: &str,
+    endpoints: Vec<String>,
+    tls: TlsFiles,
+    token_file: PathBuf,
+) -> Result<(), Error> {
+    let (contexts, name) = (Contexts::of_user()?, name.parse().map_err(invalid)?);
+    if contexts.file(&name).exists() {
+        return Err(invalid(format!("context {name} exists already")));
+    }
+    let TlsFiles { ca, certificate: client_certificate, key: client_key } = tls;
+    let context = Context {
+        endpoints,
+        ca,
+        client_certificate,
+        client_key,
+        token_file: Some(token_file),
+        ..Context::default()
+    };
+    contexts.store(&name, context, None).map(drop)
 }
 
 pub(crate) fn write(path: &Path, text: &str) -> Result<(), Error> {

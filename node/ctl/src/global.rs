@@ -87,6 +87,15 @@ impl Global {
         self.sources.endpoints != Some(ValueSource::DefaultValue) && !self.endpoints.is_empty()
     }
 
+    pub fn names_cluster(&self) -> bool {
+        self.names_endpoints() || self.context.as_ref().is_some_and(|name| !name.is_empty())
+    }
+
+    /// Acts as if the command line had named them.
+    pub fn name_endpoints(&mut self, endpoints: Vec<Endpoint>) {
+        (self.endpoints, self.sources.endpoints) = (endpoints, Some(ValueSource::CommandLine));
+    }
+
     pub fn has_endpoints_from_environment(&self) -> bool {
         self.sources.endpoints == Some(ValueSource::EnvVariable)
     }

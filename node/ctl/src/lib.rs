@@ -37,6 +37,7 @@ mod view;
 pub use cli::{Command, run};
 pub use commands::doctor::{diagnosed, doctor};
 pub use connection::Connection;
+pub use context::create_context;
 pub use credential_files::{Reloaded, TlsFiles};
 pub use error::error_codes;
 pub use flags::{secret_or_stdin, up_to_an_hour, up_to_ten_years};

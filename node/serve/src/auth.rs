@@ -13,6 +13,7 @@ use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use axum::http::HeaderMap;
 use axum::http::header::AUTHORIZATION;
 use meridian_model::credential::Role;
+use meridian_model::fleet::TokenPrefix;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyHash, KeyKind, SdkKey};
 use meridian_replication::Catalog;
@@ -220,8 +221,14 @@ impl Auth {
 
     fn operator_in(&self, directory: &Directory, hash: &KeyHash) -> Option<Operator> {
         configured(&self.configured, hash)
+            .filter(|operator| !is_retired(directory, operator.hash()))
             .or_else(|| directory.operator(hash).map(Operator::of_table))
             .or_else(|| self.anonymous.clone().filter(|anonymous| anonymous.hash() == hash))
+    }
+
+    /// Whether this was a first token, and has left the files of all voters.
+    pub(crate) fn is_retired(&self, token: &str) -> bool {
+        is_retired(&self.catalog.view().directory, &KeyHash::of(token))
     }
 
     /// The identity of a console user without a token, if the configuration allows one.
@@ -309,7 +316,7 @@ impl Holder {
             Self::Operator(hash) => {
                 directory.operator(hash).filter(|operator| operator.may_in(Role::Reader, at)).map(|_| None)
             }
-            Self::Configured(_) => Some(None),
+            Self::Configured(hash) => (!is_retired(directory, hash)).then_some(None),
         };
         valid.ok_or(DeniedError::Unknown)
     }
@@ -318,6 +325,10 @@ impl Holder {
 /// The environment of an SDK key that is not public.
 fn environment_of(directory: &Directory, hash: &KeyHash) -> Option<EnvironmentRef> {
     Some(directory.key(hash).filter(|key| key.kind != KeyKind::Public)?.environment.clone())
+}
+
+fn is_retired(directory: &Directory, first_token: &KeyHash) -> bool {
+    directory.fleet().first_tokens().is_retired(TokenPrefix::of(first_token))
 }
 
 /// Compares with all configured tokens in constant time.

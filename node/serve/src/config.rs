@@ -18,6 +18,7 @@ mod reader;
 mod rules;
 pub mod schema;
 mod serving;
+pub mod shared;
 mod slo;
 mod source;
 mod telemetry;
@@ -101,6 +102,8 @@ pub struct Config {
     pub telemetry: Telemetry,
     /// The initial voters by node id. Either this node is among them, or `join` has seeds.
     pub founders: BTreeMap<u64, Founder>,
+    /// Empty on an edge or an agent.
+    pub shared: shared::SharedSettings,
 }
 
 /// The listen addresses. They differ from each other, except for port 0, which picks a free port.
@@ -165,9 +168,12 @@ pub struct Loaded<C = Config> {
 
 /// Reads, merges and checks a node's configuration. An unreadable or malformed file is reported alone.
 pub fn load(sources: Sources) -> Result<Loaded, ConfigError> {
-    load_as(sources, read, |reader, config| {
+    let file = sources.file.clone();
+    let mut loaded = load_as(sources, read, |reader, config| {
         [rules::join_warnings(config), config.warnings(), rules::certificates(reader, config)].concat()
-    })
+    })?;
+    loaded.config.shared = shared::among(&loaded.settings, &file);
+    Ok(loaded)
 }
 
 /// `check` returns warnings. It runs only on valid settings, because certificate names depend on them.
@@ -302,6 +308,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
         countries,
         telemetry,
         founders,
+        shared: shared::SharedSettings::new(),
     })
 }
 

@@ -42,7 +42,7 @@ const GROUPS: &[(&str, &[&str])] = &[
 /// The commands that do not use the connection options, together with their subcommands.
 #[rustfmt::skip]
 const LOCAL: &[&str] = &[
-    "init", "serve", "edge", "check-config", "token", "cert", "dev", "bundle", "restore", "recover", "completions",
+    "serve", "edge", "check-config", "token", "cert", "dev", "bundle", "restore", "recover", "completions",
     "backup verify", "man", "interface", "version",
 ];
 

@@ -3,25 +3,32 @@
 //! Each founder gets a directory with its configuration and certificates. Each configuration is loaded again
 //! as a node would load it. The directory appears atomically, and existing files are never touched.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::Args;
+use futures::future::BoxFuture;
 use meridian_api::secret::Kind;
+use meridian_ctl::{Global, OutputFormat};
 use meridian_model::Name;
 use meridian_serve::config::{self, ClientCertificates, ConfigError, Problem, Sources};
 use rustls::pki_types::ServerName;
 use tempfile::TempDir;
 
 mod add;
+mod chart;
 mod node_config;
 mod site;
 #[cfg(test)]
 mod tests;
 mod view;
 
-use super::cert::folder::{Ca, CertificateDir, CertificateRequest, NodeFiles, PUBLIC_NAMES_FILE, cannot_use};
+use super::cert::folder::{
+    Ca, CertificateDir, CertificateRequest, NodeFiles, PRIVATE_MODE, PUBLIC_NAMES_FILE, cannot_use,
+    write_atomically,
+};
 use super::cert::{MAX_DAYS, path_word};
 use super::token;
 pub(super) use node_config::NodeConfig;
@@ -32,6 +39,13 @@ pub use site::Site;
 const DATA_DIR: &str = "/var/lib/meridian";
 
 const NODE_FILE: &str = "node.toml";
+
+const OPERATOR_TOKEN_FILE: &str = "operator-token";
+
+const JOIN_TOKEN_FILE: &str = "join-token";
+
+/// Few, because they share the disk with the log.
+const OWN_BACKUPS_KEPT: u32 = 3;
 
 #[derive(Debug, Args)]
 pub struct Init {
@@ -54,7 +68,7 @@ pub struct Init {
     #[arg(
         long,
         value_name = "ID=REGION/ZONE@HOST",
-        conflicts_with_all = ["cluster_id", "nodes", "client_certificates", "no_tls", "profile", "join_token"]
+        conflicts_with_all = ["cluster_id", "nodes", "client_certificates", "no_tls", "profile", "join_token", "backup"]
     )]
     add: Option<Site>,
 
@@ -69,6 +83,14 @@ pub struct Init {
     /// A file with the join token, so that the added node needs no `meridian member add`
     #[arg(long, value_name = "FILE", conflicts_with = "nodes")]
     join_token_file: Option<PathBuf>,
+
+    /// Add without comparing the settings in DIR with those of the running cluster, such as while it is down
+    #[arg(long, conflicts_with = "nodes")]
+    no_compare: bool,
+
+    /// Where the leader stores a verified backup each hour, such as s3://BUCKET/PREFIX [default: beside its data]
+    #[arg(long, value_name = "URL")]
+    backup: Option<String>,
 
     /// Additional name in every node's public certificate, such as a load balancer's
     #[arg(long = "public-name", value_name = "NAME", value_parser = public_name, conflicts_with = "no_tls")]
@@ -95,7 +117,7 @@ pub struct Init {
     data_dir: Option<PathBuf>,
 
     /// Raft timing, by the round trip between the initial members: lan (a few ms), default (up to 30 ms), wan (up to
-    /// 190 ms), global (up to 350 ms)
+    /// 190 ms), global (up to 350 ms) [default: wan for several regions]
     #[arg(long, value_parser = ["lan", "default", "wan", "global"])]
     profile: Option<String>,
 
@@ -113,11 +135,21 @@ struct Cluster {
     warnings: Vec<String>,
 }
 
-/// Returns the text to print, which is the only copy of the tokens.
-pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
-    if let Some(site) = &args.add {
-        return add::run(&args, site, as_json);
-    }
+/// Returns the text to print.
+pub fn run(global: Global, args: Init) -> BoxFuture<'static, anyhow::Result<String>> {
+    Box::pin(async move {
+        let as_json = global.output == OutputFormat::Json;
+        if let Some(site) = &args.add {
+            return add::run(&args, site, global).await;
+        }
+        let cluster = found(args)?;
+        // The cluster is complete without it.
+        let context = cluster.create_context();
+        Ok(if as_json { view::json(&cluster, &context) } else { view::text(&cluster, &context) })
+    })
+}
+
+fn found(args: Init) -> anyhow::Result<Cluster> {
     let id = args.cluster_id.clone().context("a new cluster needs --cluster-id")?;
     check_sites(&args.nodes)?;
     let directory = std::path::absolute(&args.directory).with_context(|| cannot_use(&args.directory))?;
@@ -146,7 +178,7 @@ pub fn run(args: Init, as_json: bool) -> anyhow::Result<String> {
     fs::rename(unfinished.path(), &cluster.directory).with_context(|| cannot_use(&cluster.directory))?;
     // Only after the rename, because a failure must not leave private keys behind.
     let _ = unfinished.keep();
-    Ok(if as_json { view::json(&cluster) } else { view::text(&cluster) })
+    Ok(cluster)
 }
 
 /// Checks the rules that no single configuration reveals. Loading the configurations checks the rest.
@@ -188,6 +220,17 @@ fn write(cluster: &Cluster, directory: &Path) -> anyhow::Result<Vec<String>> {
             cluster.args.public_names.iter().map(|name| format!("{}\n", name.to_str())).collect();
         fs::write(&path, names).with_context(|| cannot_use(&path))?;
     }
+    for (name, token) in
+        [(OPERATOR_TOKEN_FILE, Some(&cluster.operator_token)), (JOIN_TOKEN_FILE, cluster.join_token.as_ref())]
+    {
+        if let Some(token) = token {
+            write_atomically(&directory.join(name), &format!("{token}\n"), PRIVATE_MODE)?;
+        }
+    }
+    if !cluster.is_on_one_machine() {
+        let path = directory.join(chart::VALUES_FILE);
+        fs::write(&path, chart::values(cluster)).with_context(|| cannot_use(&path))?;
+    }
     let mut warnings = Vec::new();
     for site in &cluster.args.nodes {
         let own = folder.node_directory(site.id);
@@ -223,7 +266,7 @@ impl Cluster {
     }
 
     fn node_config<'a>(&'a self, site: &'a Site) -> NodeConfig<'a> {
-        let Init { nodes, client_certificates, no_tls, profile, .. } = &self.args;
+        let Init { nodes, client_certificates, no_tls, .. } = &self.args;
         NodeConfig {
             cluster_id: self.id.as_str(),
             site,
@@ -234,8 +277,63 @@ impl Cluster {
             // Relative paths, so that the directory can be copied anywhere.
             tls: (!no_tls).then(|| (NodeFiles::within(Path::new("")), *client_certificates)),
             hides_names: true,
-            extra_tables: profile.iter().map(|name| format!("\n[raft]\nprofile = \"{name}\"\n")).collect(),
+            extra_tables: self.raft_table() + &self.backup_table(site),
         }
+    }
+
+    fn raft_table(&self) -> String {
+        let is_spread = self.regions().count() > 1;
+        let profile = self.args.profile.as_deref().or(is_spread.then_some("wan"));
+        profile.map(|name| format!("\n[raft]\nprofile = \"{name}\"\n")).unwrap_or_default()
+    }
+
+    fn backup_table(&self, site: &Site) -> String {
+        match &self.args.backup {
+            Some(url) => format!("\n[backup]\nurl = {}\n", toml::Value::from(url.as_str())),
+            None => format!(
+                "\n# These backups are lost with the node's disk. For s3://BUCKET/PREFIX, also raise `keep`.\n\
+                 [backup]\nurl = {}\nkeep = {OWN_BACKUPS_KEPT}\n",
+                toml::Value::from(config::shared::own_backup_url(&self.data_dir(site)))
+            ),
+        }
+    }
+
+    fn is_on_one_machine(&self) -> bool {
+        self.args.nodes.iter().any(|site| site.host.is_loopback())
+    }
+
+    fn create_context(&self) -> Result<(), meridian_client::Error> {
+        let endpoints = self.args.nodes.iter().map(|site| self.labelled(site)).collect();
+        let token_file = self.directory.join(OPERATOR_TOKEN_FILE);
+        meridian_ctl::create_context(self.id.as_str(), endpoints, self.tls_files(), token_file)
+    }
+
+    /// What an operator needs to connect.
+    fn tls_files(&self) -> meridian_ctl::TlsFiles {
+        let folder = CertificateDir::at(&self.directory);
+        let needs_client =
+            self.made_certificates() && self.args.client_certificates == ClientCertificates::Required;
+        meridian_ctl::TlsFiles {
+            ca: self.made_certificates().then(|| folder.authority().certificate),
+            certificate: needs_client.then(|| folder.client().certificate),
+            key: needs_client.then(|| folder.client().key),
+        }
+    }
+
+    fn made_certificates(&self) -> bool {
+        !self.args.no_tls && !self.args.own_certificates
+    }
+
+    fn address(&self, site: &Site) -> String {
+        format!("{}://{}", if self.args.no_tls { "http" } else { "https" }, site.grpc())
+    }
+
+    fn labelled(&self, site: &Site) -> String {
+        format!("{}={}", site.region, self.address(site))
+    }
+
+    fn regions(&self) -> impl Iterator<Item = &str> {
+        self.args.nodes.iter().map(|site| site.region.as_str()).collect::<BTreeSet<_>>().into_iter()
     }
 
     /// Loopback nodes share a machine, so each gets its own subdirectory.

@@ -126,7 +126,7 @@ pub(super) async fn run_with(
     frontend.start_listeners(&config, state, &access, public, &console, &tasks)?;
     frontend.push_metrics(&config, metrics, &tasks)?;
     if let Some(reloader) = reloader {
-        reloader.spawn(&config, &frontend, &tasks);
+        reloader.spawn(&config, &frontend, None, &tasks);
         let new_token = sync.new_token.clone();
         let loading = connection.keep_loaded(client, move |reloaded| note_reloaded(&reloaded, &new_token));
         tasks.spawn("credentials", Policy::Dispensable, unless_stopping(stopping.clone(), loading.map(Err)));

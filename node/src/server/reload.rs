@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::io;
 
+use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use meridian_serve::config::{Config, ConfigError, Loaded, Setting, Sources};
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -28,7 +29,13 @@ impl Reloader {
         Ok(Self { hangups: signal(SignalKind::hangup())?, load, sources, settings })
     }
 
-    pub(super) fn spawn(self, config: &Config, frontend: &Frontend, tasks: &Supervisor) {
+    pub(super) fn spawn(
+        self,
+        config: &Config,
+        frontend: &Frontend,
+        member: Option<Handle>,
+        tasks: &Supervisor,
+    ) {
         let Self { mut hangups, load, sources, settings } = self;
         let (network, admission) = (config.network.clone(), frontend.admission.clone());
         let (tls, stopping) = (frontend.tls.clone(), tasks.stopping().clone());
@@ -43,6 +50,11 @@ impl Reloader {
                         }
                         network.reload(&new.config.network);
                         admission.reload(&new.config.limits);
+                        if let Some(member) = &member {
+                            member.report_settings(
+                                new.config.shared.into_iter().filter(|(key, _)| is_reloaded(key)),
+                            );
+                        }
                         tracing::info!("address lists and limits are reloaded");
                     }
                     Err(ConfigError { problems }) => {

@@ -53,10 +53,10 @@ fn connection_options_are_listed_in_one_place_and_accepted_everywhere() {
     for command in ["", "context set"] {
         assert_eq!(lists_and_refers(command), (true, false), "{command}");
     }
-    for command in ["publish", "member add", "backup", "doctor", "agent"] {
+    for command in ["publish", "member add", "backup", "doctor", "agent", "init"] {
         assert_eq!(lists_and_refers(command), (false, true), "{command}");
     }
-    for command in ["init", "serve", "completions", "cert renew", "backup verify", "member"] {
+    for command in ["serve", "completions", "cert renew", "backup verify", "member"] {
         assert_eq!(lists_and_refers(command), (false, false), "{command}");
     }
     meridian(&words("--endpoints a:1 token --deadline 1s -o json")).json();

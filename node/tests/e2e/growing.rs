@@ -14,7 +14,7 @@ use crate::support::{
 /// The machines are `10.1.0.5` to `10.6.0.5`.
 const MACHINES: usize = 6;
 
-const INIT: &str = "meridian init ./cluster --cluster-id acme --profile wan --join-token --output json \
+const INIT: &str = "meridian init ./cluster --cluster-id acme --join-token --output json \
     --node 1=us-east/a@10.1.0.5 --node 2=eu-west/a@10.2.0.5 --node 3=ap-south/a@10.3.0.5";
 
 /// Replaces the founders' `[raft]`. Variables cannot serve here, because `init --add` copies the settings from a file.
@@ -149,6 +149,51 @@ fn advice_leads_a_new_region_into_a_placement_and_out_of_it() {
     let said = shell.follow("meridian drain --region sa-east");
     shell.follow(&advice(&said, "meridian member remove"));
     shell.wait_healthy();
+}
+
+#[test]
+fn first_day_files_add_no_node_and_revive_no_token() {
+    let mut shell = Shell::founded();
+    // It brings the state version that remembers tokens.
+    shell.follow("meridian project create shop");
+    let retired = shell.variables[1].1.clone();
+    eventually("the first backup", SOON, || {
+        shell.run("meridian doctor").stdout.contains("is lost with the machine").then_some(())
+    });
+    // The leader records the voters' tokens once a second.
+    let ticks = |shell: &Shell| {
+        shell.run("meridian status --output json").json()["nodes"][0]["applied_index"].as_u64()
+    };
+    let recorded_by = ticks(&shell).map(|index| index + 3);
+    until("the token is recorded", || ticks(&shell) >= recorded_by);
+    let made = shell.run("meridian token --output json").json();
+    shell.daemons.clear();
+    // The machines have their own copies of the files.
+    for node in 1..=3 {
+        let file = shell.local(&format!("./cluster/node-{node}/node.toml"));
+        let mut settings: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
+        settings["auth"]["operator_token_sha256"] = vec![made["sha256"].as_str().unwrap()].into();
+        settings["backup"]["keep"] = 5.into();
+        settings.insert("network".to_owned(), toml::toml! { http.deny = ["192.0.2.1"] }.into());
+        fs::write(file.replace("node.toml", "running.toml"), settings.to_string()).unwrap();
+        shell.follow(&format!("meridian serve --config ./cluster/node-{node}/running.toml"));
+    }
+    shell.variables[1].1 = made["token"].as_str().unwrap().to_owned();
+    shell.wait_healthy();
+    until("the token is retired", || {
+        shell.run("meridian journal").stdout.contains("first tokens: no voter lists")
+    });
+
+    let add = "meridian init ./cluster --add 4=sa-east/a@10.4.0.5 --join-token-file ./cluster/join-token";
+    shell.run(add).fails(1, &["in auth.operator_token_sha256, backup.keep, network.http.deny. "]);
+    shell.run(&format!("{add} --token {retired}")).fails(1, &["this first token is retired", "--no-compare"]);
+    let steps = shell.follow(&format!("{add} --no-compare"));
+    shell.follow_steps(&steps);
+    until("the node has joined", || shell.members("learner") == [4]);
+    shell.wait_healthy();
+    let asked = shell.run(&format!("meridian project list --endpoints https://10.4.0.5 --token {retired}"));
+    assert!(asked.code != 0 && asked.stderr.contains("this first token is retired"), "{asked:#?}");
+    shell.run("meridian doctor").says(&["node 4 lists the retired first token"]);
 }
 
 #[test]

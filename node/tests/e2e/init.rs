@@ -9,7 +9,7 @@ use crate::support::{CommandOutput, Node, TLS_FILES, meridian, meridian_with, re
 
 /// A running cluster that `init` configured.
 pub(crate) struct InitCluster {
-    output: Value,
+    pub(crate) output: Value,
     pub(crate) nodes: Vec<Node>,
     _directory: tempfile::TempDir,
 }
@@ -104,7 +104,8 @@ fn lines_that_init_prints_work_with_a_space_in_the_path() {
     let init = [&["init", place, "--public-name", "flags.example.com"][..], &founder].concat();
     let said = meridian(&init).ok();
     meridian(&init).fails(1, &["it holds a cluster", "our cluster' --add"]);
-    let edge = ["init", place, "--add", "1=r/a@127.0.0.1:7500", "--role", "edge", "--days", "90"];
+    let edge =
+        ["init", place, "--add", "1=r/a@127.0.0.1:7500", "--role", "edge", "--days", "90", "--no-compare"];
     meridian(&edge).ok();
     meridian(&edge).fails(1, &["start it from there"]);
 

@@ -1058,6 +1058,32 @@ pub struct DescribeClusterRequest {
     /// Asks for `unstoppable`. An older node ignores this, so it leaves `needs` as it is.
     #[prost(bool, tag = "2")]
     pub count_unstoppable: bool,
+    /// Asks for `voters`, which takes a reader of the whole cluster. An older node ignores this too.
+    #[prost(bool, tag = "3")]
+    pub with_settings: bool,
+}
+/// The settings in which the members of a cluster should agree.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct VoterSettings {
+    #[prost(uint64, tag = "1")]
+    pub node_id: u64,
+    /// By key, such as `backup.url`.
+    #[prost(map = "string, message", tag = "2")]
+    pub settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        SharedSetting,
+    >,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SharedSetting {
+    /// Equal values have equal digests.
+    #[prost(fixed64, tag = "1")]
+    pub digest: u64,
+    /// A variable, a flag or a credential of systemd sets it.
+    #[prost(bool, tag = "2")]
+    pub is_outside_file: bool,
 }
 /// The flags that cannot be stopped without a value.
 #[non_exhaustive]
@@ -1100,6 +1126,11 @@ pub struct DescribeClusterResponse {
     pub traffic: ::core::option::Option<Traffic>,
     #[prost(message, optional, tag = "9")]
     pub unstoppable: ::core::option::Option<Unstoppable>,
+    /// Those that answer, and run 0.7.0 or later.
+    #[prost(message, repeated, tag = "10")]
+    pub voters: ::prost::alloc::vec::Vec<VoterSettings>,
+    #[prost(string, tag = "11")]
+    pub cluster_id: ::prost::alloc::string::String,
 }
 /// The requests of the last 5 to 10 seconds, summed over members and edges.
 #[non_exhaustive]

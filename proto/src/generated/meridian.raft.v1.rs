@@ -20,7 +20,7 @@ pub struct Command {
     pub facts: ::core::option::Option<Facts>,
     #[prost(
         oneof = "command::Mutation",
-        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39, 40, 41, 42, 46, 47, 48, 49"
+        tags = "10, 11, 12, 13, 14, 15, 16, 17, 18, 19, 20, 21, 22, 23, 24, 25, 26, 27, 28, 29, 30, 32, 33, 34, 36, 37, 38, 39, 40, 41, 42, 46, 47, 48, 49, 50"
     )]
     pub mutation: ::core::option::Option<command::Mutation>,
 }
@@ -99,6 +99,8 @@ pub mod command {
         SignIn(super::SignIn),
         #[prost(message, tag = "49")]
         SignOut(super::RevokeOperator),
+        #[prost(message, tag = "50")]
+        ListFirstTokens(super::ListFirstTokens),
     }
 }
 /// Decodes only this field of a `Command`.
@@ -115,6 +117,12 @@ pub struct Tick {}
 pub struct RaiseStateVersion {
     #[prost(uint32, tag = "1")]
     pub version: u32,
+}
+/// From state version 9 on: the first tokens in the files of all voters, each as the first four bytes of its SHA-256.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListFirstTokens {
+    #[prost(fixed32, repeated, tag = "1")]
+    pub listed: ::prost::alloc::vec::Vec<u32>,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CreateProject {
@@ -1573,6 +1581,15 @@ pub struct PlacementRow {
     #[prost(uint64, optional, tag = "3")]
     pub repair_after_ms: ::core::option::Option<u64>,
 }
+/// From state version 9 on. Tokens are written as in `ListFirstTokens`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FirstTokensRow {
+    #[prost(fixed32, repeated, tag = "1")]
+    pub listed: ::prost::alloc::vec::Vec<u32>,
+    /// Oldest first.
+    #[prost(fixed32, repeated, tag = "2")]
+    pub retired: ::prost::alloc::vec::Vec<u32>,
+}
 /// A member that is out of service.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct DrainedRow {
@@ -2112,6 +2129,31 @@ pub struct StatusResponse {
     /// The scheduled backups that have failed in a row while it leads.
     #[prost(uint64, tag = "110")]
     pub failed_backups: u64,
+    /// These three are absent before 0.7.0.
+    #[prost(message, optional, tag = "111")]
+    pub backups: ::core::option::Option<Backups>,
+    #[prost(message, optional, tag = "112")]
+    pub settings: ::core::option::Option<SharedSettings>,
+    #[prost(map = "string, message", tag = "113")]
+    pub shared_settings: ::std::collections::HashMap<
+        ::prost::alloc::string::String,
+        super::super::admin::v2::SharedSetting,
+    >,
+}
+/// A node's schedule of backups.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Backups {
+    /// Absent without `backup.url`.
+    #[prost(uint64, optional, tag = "1")]
+    pub interval_ms: ::core::option::Option<u64>,
+    /// The destination is a directory, and not a bucket.
+    #[prost(bool, tag = "2")]
+    pub is_directory: bool,
+    /// The newest backup that it has taken or found at its destination.
+    #[prost(uint64, optional, tag = "3")]
+    pub newest_at_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "4")]
+    pub leads_since_ms: ::core::option::Option<u64>,
 }
 /// An authority of peer certificates.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

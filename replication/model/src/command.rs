@@ -1,5 +1,7 @@
 //! Log commands. A decision depends only on the command and the state.
 
+use std::collections::BTreeSet;
+
 use meridian_proto::formats::{
     CREDENTIALS_STATE_VERSION, HISTORY_STATE_VERSION, NO_HISTORY_STATE_VERSION, RESUME_STATE_VERSION,
 };
@@ -8,7 +10,7 @@ use crate::credential::{KeyKind, Role, Targets};
 use crate::deletion::Owner;
 use crate::document::Document;
 use crate::facts::Facts;
-use crate::fleet::NodeId;
+use crate::fleet::{NodeId, TokenPrefix};
 use crate::id_list::{IdListChange, IdListRef};
 use crate::ids::{EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::issuer::{Issuer, Rule, SignIn};
@@ -232,6 +234,10 @@ pub enum Mutation {
     },
     /// Abandons the request with this command's id, unless it was already decided.
     Settle,
+    /// Retires the first tokens that have left the files of all voters.
+    ListFirstTokens {
+        listed: BTreeSet<TokenPrefix>,
+    },
     /// Adds a line to the cluster's journal.
     Note {
         text: String,
@@ -313,6 +319,7 @@ impl Mutation {
     fn state_version_without_documents(&self) -> u32 {
         match self {
             Self::CreateKey { on_server: true, .. }
+            | Self::ListFirstTokens { .. }
             | Self::CreateOperator { is_extendable: true, .. }
             | Self::RotateOperator { moves_end: true, .. } => CREDENTIALS_STATE_VERSION,
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.stops_now => 7,

@@ -45,6 +45,7 @@ use crate::quota::QuotaTarget;
 /// | 34 | issuer's rule | per rule | by hand | issuer, 0, name |
 /// | 38 | repeats | per refusal that is being counted | every repeat | checksum of the refusal |
 /// | 49 | public key | per SDK key that only evaluates | rotation | SHA-256 of the secret |
+/// | 50 | first tokens | one, from version 9 on | rotation | – |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -58,6 +59,7 @@ pub enum RowKey {
     PublicKey(KeyHash),
     Request(u64),
     Placement,
+    FirstTokens,
     Drained(NodeId),
     Retired(NodeId),
     Event(u64),
@@ -124,6 +126,7 @@ const ISSUER: u8 = 33;
 const ISSUER_RULE: u8 = 34;
 const REPEATS: u8 = 38;
 const PUBLIC_KEY: u8 = 49;
+const FIRST_TOKENS: u8 = 50;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -189,6 +192,7 @@ impl RowKey {
                 [&[ISSUER_RULE], issuer.as_str().as_bytes(), &[0], name.as_str().as_bytes()].concat()
             }
             Self::Placement => vec![PLACEMENT],
+            Self::FirstTokens => vec![FIRST_TOKENS],
             Self::Drained(node) => numbered(DRAINED, *node),
             Self::Retired(node) => numbered(RETIRED, *node),
             Self::Event(sequence) => numbered(EVENT, *sequence),
@@ -219,7 +223,8 @@ impl RowKey {
             None | Some(..STATE_VERSION) => 1,
             Some(STATE_VERSION..BOUND_KEY) => 2,
             Some(BOUND_KEY..PIN) => 3,
-            Some(PIN..) => 4,
+            Some(PIN..FIRST_TOKENS) => 4,
+            Some(FIRST_TOKENS..) => 9,
         }
     }
 
@@ -294,6 +299,7 @@ impl RowKey {
             ROLLOUT => Self::Rollout(environment(rest)?),
             REQUEST => Self::Request(number(rest)?),
             PLACEMENT if rest.is_empty() => Self::Placement,
+            FIRST_TOKENS if rest.is_empty() => Self::FirstTokens,
             DRAINED => Self::Drained(number(rest)?),
             RETIRED => Self::Retired(number(rest)?),
             EVENT => Self::Event(number(rest)?),
@@ -350,6 +356,7 @@ mod tests {
             (RowKey::PublicKey(KeyHash([7; 32])), &[&[49][..], &[7; 32]].concat()),
             (RowKey::Request(1), b"\x06\0\0\0\0\0\0\0\x01"),
             (RowKey::Placement, b"\x07"),
+            (RowKey::FirstTokens, b"\x32"),
             (RowKey::Drained(2), b"\x08\0\0\0\0\0\0\0\x02"),
             (RowKey::Retired(3), b"\x09\0\0\0\0\0\0\0\x03"),
             (RowKey::Event(258), b"\x0a\0\0\0\0\0\0\x01\x02"),

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use crate::fleet::FirstTokens;
 use crate::ids::Digest;
 use crate::row::{RowKey, RowKeyError};
 use crate::state::{Directory, Expiring, Retention, State, Tally};
@@ -113,6 +114,7 @@ impl State {
             .chain(issuers)
             .chain(self.repeats.iter().map(|(key, it)| (RowKey::Repeats(*key), wire::repeats_row(it))))
             .chain(directory.keys.public().map(|key| (key.row_key(), wire::key_row(key))))
+            .chain(directory.row(&RowKey::FirstTokens).map(|row| (RowKey::FirstTokens, row)))
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -194,6 +196,8 @@ impl Directory {
             RowKey::IssuerRule(issuer, name) => self.issuer_rule(issuer, name).map(wire::rule_row),
             RowKey::Request(_) | RowKey::Repeats(_) => None,
             RowKey::Placement => (fleet.placement.version > 0).then(|| wire::placement_row(&fleet.placement)),
+            RowKey::FirstTokens => (*fleet.first_tokens != FirstTokens::default())
+                .then(|| wire::first_tokens_row(&fleet.first_tokens)),
             RowKey::Drained(node) => fleet.drained_since_ms(*node).map(wire::drained_row),
             RowKey::Retired(node) => fleet.retired_at_ms(*node).map(wire::retired_row),
             RowKey::Event(sequence) => fleet.events.get(sequence).map(|event| wire::event_row(event)),
@@ -255,6 +259,7 @@ impl Directory {
             | RowKey::Repeats(_)
             | RowKey::VersionFloor
             | RowKey::Placement
+            | RowKey::FirstTokens
             | RowKey::AuditHead
             | RowKey::StateVersion => {}
         }
@@ -303,6 +308,7 @@ impl Directory {
             RowKey::PurgedFloor => self.purged_floor = Some(wire::read_purged_row(row)?),
             RowKey::Request(_) | RowKey::Repeats(_) => return Err(DecodeError::Field("key")),
             RowKey::Placement => self.fleet.placement = Arc::new(wire::read_placement_row(row)?),
+            RowKey::FirstTokens => self.fleet.first_tokens = Arc::new(wire::read_first_tokens_row(row)?),
             RowKey::Drained(node) => self.fleet.drained.insert_mut(*node, wire::read_drained_row(row)?),
             RowKey::Retired(node) => self.fleet.retired.insert_mut(*node, wire::read_retired_row(row)?),
             RowKey::Event(sequence) => {

@@ -340,6 +340,10 @@ impl State {
             Mutation::Retire { nodes } => Ok(self.retire(by, nodes, changes)),
             // Remembered under the id of the request that it settles.
             Mutation::Settle => Err(Refusal::Abandoned),
+            Mutation::ListFirstTokens { listed } => {
+                self.list_first_tokens(by, &listed, changes);
+                Ok(Outcome::Done)
+            }
             Mutation::Note { text } => {
                 self.note(by, text, changes);
                 Ok(Outcome::Done)

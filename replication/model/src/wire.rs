@@ -9,6 +9,7 @@ use crate::checksum;
 use crate::command::{Command, Mutation};
 use crate::credential::{KeyKind, Role, Targets};
 use crate::document::{Document, Encoding, Format};
+use crate::fleet::TokenPrefix;
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
 use crate::patch::Patch;
 use crate::quota::{QuotaOverride, QuotaTarget};
@@ -170,6 +171,7 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         | Mutation::Drain { .. }
         | Mutation::Retire { .. }
         | Mutation::Settle
+        | Mutation::ListFirstTokens { .. }
         | Mutation::RaiseStateVersion { .. }
         | Mutation::Note { .. } => Default::default(),
     };
@@ -354,6 +356,9 @@ fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
         Mutation::RaiseStateVersion { version } => {
             To::RaiseStateVersion(pb::RaiseStateVersion { version: *version })
         }
+        Mutation::ListFirstTokens { listed } => {
+            To::ListFirstTokens(pb::ListFirstTokens { listed: listed.iter().map(|token| token.0).collect() })
+        }
         Mutation::Settle => To::Settle(pb::Settle {}),
         Mutation::Note { text } => To::Note(pb::Note { text: text.clone() }),
     }
@@ -492,6 +497,9 @@ fn mutation_from_proto(mutation: pb::command::Mutation) -> Result<Mutation, Deco
         From::Retire(m) => Mutation::Retire { nodes: m.nodes },
         From::RaiseStateVersion(m) => {
             Mutation::RaiseStateVersion { version: known_state_version(m.version)? }
+        }
+        From::ListFirstTokens(m) => {
+            Mutation::ListFirstTokens { listed: m.listed.into_iter().map(TokenPrefix).collect() }
         }
         From::Settle(_) => Mutation::Settle,
         From::Note(m) => Mutation::Note { text: m.text },

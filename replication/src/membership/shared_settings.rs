@@ -4,6 +4,8 @@
 
 use std::collections::BTreeSet;
 
+use meridian_model::KeyHash;
+use meridian_model::fleet::TokenPrefix;
 use meridian_proto::raft as proto;
 
 use super::Coordinator;
@@ -26,7 +28,7 @@ pub(super) enum Comparison {
 
 pub(crate) fn of(options: &Options) -> proto::SharedSettings {
     let beginnings = |hashes: &[[u8; 32]]| {
-        let beginnings = hashes.iter().map(|[a, b, c, d, ..]| u32::from_be_bytes([*a, *b, *c, *d]));
+        let beginnings = hashes.iter().map(|hash| TokenPrefix::of(&KeyHash(*hash)).0);
         Vec::from_iter(beginnings.collect::<BTreeSet<_>>())
     };
     proto::SharedSettings {

@@ -1,15 +1,17 @@
 //! Compares the voters' clocks, and commits the agreed time once a second.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::{join, join_all};
 use meridian_model::bounds::EXPIRY_HOLD_MS;
+use meridian_model::fleet::TokenPrefix;
 use meridian_model::{Command, Mutation, wire};
-use meridian_proto::raft::SpareRoom;
+use meridian_proto::raft::{SharedSettings, SpareRoom};
 use tokio::time::{Instant, timeout, timeout_at};
 
-use super::{Coordinator, state_version};
+use super::{Coordinator, first_tokens, state_version};
 use crate::clock::Sample;
 use crate::failpoint::planted;
 use crate::time::{millis, now_ms, ticker};
@@ -30,7 +32,9 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
         let mut interval = ticker(TICK_INTERVAL);
         loop {
             interval.tick().await;
-            compare_clocks(&cluster).await;
+            if let Some(listed) = compare_clocks(&cluster).await {
+                first_tokens::record(&cluster, listed).await;
+            }
         }
     };
     let _: ((), ()) = join(comparing, commit_ticks(&cluster)).await;
@@ -78,35 +82,40 @@ pub(crate) async fn agree_on_time(cluster: &Coordinator) -> bool {
     cluster.raft.clock.is_agreed()
 }
 
-async fn compare_clocks(cluster: &Coordinator) {
+/// Returns the voters' first tokens if all of them have told theirs.
+async fn compare_clocks(cluster: &Coordinator) -> Option<BTreeSet<TokenPrefix>> {
     let voters: Vec<u64> = cluster.raft.membership().voter_ids().collect();
     if !voters.contains(&cluster.raft.id) {
-        return;
+        return None;
     }
     let answers = join_all(voters.iter().map(|id| ask(cluster, *id))).await;
     let answers: Vec<_> = answers.into_iter().flatten().collect();
     *cluster.spare_space.lock() = answers.iter().map(|answer| (answer.node_id, answer.spare)).collect();
     if answers.len() > voters.len() / 2 {
-        let clocks = answers.into_iter().map(|answer| (answer.node_id, answer.clock)).collect();
+        let clocks = answers.iter().map(|answer| (answer.node_id, answer.clock)).collect();
         cluster.raft.clock.adjust(clocks, cluster.catalog.view().fresh_as_of_ms());
     }
+    let told: Vec<_> = answers.into_iter().filter_map(|answer| answer.settings).collect();
+    (told.len() == voters.len())
+        .then(|| told.into_iter().flat_map(|it| it.operator_tokens).map(TokenPrefix).collect())
 }
 
 struct Answer {
     node_id: u64,
     clock: Sample,
     spare: Option<SpareRoom>,
+    settings: Option<SharedSettings>,
 }
 
 async fn ask(cluster: &Coordinator, node_id: u64) -> Option<Answer> {
     let began = Instant::now();
-    let (clock_ms, spare) = if node_id == cluster.raft.id {
-        (now_ms(), None)
+    let (clock_ms, spare, settings) = if node_id == cluster.raft.id {
+        (now_ms(), None, Some(cluster.settings.clone()))
     } else {
         let member = cluster.raft.member(node_id)?;
         let status = cluster.peers.status(node_id, &member);
         let status = cluster.peers.detector.call(node_id, TICK_INTERVAL, status).await.ok()?;
-        (status.vitals?.clock_ms, status.spare_room)
+        (status.vitals?.clock_ms, status.spare_room, status.settings)
     };
     // The answer outlives its timeout if this process has stalled.
     let took = began.elapsed();
@@ -114,6 +123,7 @@ async fn ask(cluster: &Coordinator, node_id: u64) -> Option<Answer> {
         node_id,
         clock: Sample { at: began + took / 2, clock_ms },
         spare,
+        settings,
     })
 }
 

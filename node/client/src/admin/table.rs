@@ -334,6 +334,14 @@ calls! {
             message
         });
 
+    /// Like [`Client::describe_cluster`], with digests of the settings that the voters share.
+    fn describe_cluster_with_settings() -> DescribeClusterResponse =
+        read admin_v2.describe_cluster({
+            let mut message = DescribeClusterRequest::default();
+            message.with_settings = true;
+            message
+        });
+
     /// Raises the cluster's state version. Older programs cannot run the cluster afterwards. It is refused as
     /// `upgrade-needed` while a node is older.
     fn finish_upgrade() -> FinishUpgradeResponse =

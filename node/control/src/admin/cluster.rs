@@ -25,6 +25,7 @@ mod links;
 mod member_checks;
 mod policy_checks;
 mod progress_checks;
+mod settings_checks;
 mod staleness_checks;
 mod vote_checks;
 
@@ -95,7 +96,10 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
         diagnoses.extend(member_checks::diagnoses(&reports, freshness, meridian_serve::now_ms()));
         diagnoses.extend(progress_checks::risks(&reports));
         diagnoses.extend(fork_checks::lost_entries(&reports));
-        diagnoses.extend(seen.leader.and_then(backup_checks::failures));
+        diagnoses.extend(
+            seen.leader.into_iter().flat_map(|it| backup_checks::diagnoses(&reports, it, handle.now_ms())),
+        );
+        diagnoses.extend(settings_checks::diagnoses(&reports, fleet.first_tokens()));
         diagnoses.extend(edge_checks::diagnoses(&reports, view.directory.state_version()));
         diagnoses.extend(policies);
     }

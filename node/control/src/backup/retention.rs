@@ -26,11 +26,14 @@ impl BackupName {
         kept
     }
 
-    /// Whether no backup is younger than `interval`. Future timestamps come from a wrong clock and are
-    /// ignored.
+    /// Future timestamps come from a wrong clock and are ignored.
+    pub(super) fn newest_at_ms(kept: &[Self], now_ms: u64) -> Option<u64> {
+        kept.iter().map(|kept| kept.at_ms).filter(|at_ms| *at_ms <= now_ms).max()
+    }
+
+    /// Whether no backup is younger than `interval`.
     pub(super) fn is_next_due(kept: &[Self], now_ms: u64, interval: Duration) -> bool {
-        let mut ages_ms = kept.iter().filter_map(|kept| now_ms.checked_sub(kept.at_ms));
-        ages_ms.all(|age_ms| Duration::from_millis(age_ms) >= interval)
+        Self::newest_at_ms(kept, now_ms).is_none_or(|at_ms| Duration::from_millis(now_ms - at_ms) >= interval)
     }
 
     /// Returns the oldest backups beyond `keep`, except the last one of each of the newest `keep_daily` days

@@ -9,7 +9,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use anyhow::Context as _;
-use meridian_replication::{Handle, Space};
+use meridian_proto::raft::Backups;
+use meridian_replication::{Handle, Readiness, Space};
 use meridian_serve::config;
 use meridian_serve::observability::telemetry::with_causes;
 use prometheus_client::metrics::counter::Counter;
@@ -24,6 +25,9 @@ use super::{Target, store};
 
 /// Shorter than most backup intervals, so that frequent leader changes do not postpone a backup.
 const POLL_INTERVAL: Duration = Duration::from_secs(10);
+
+/// A new cluster gets its first backup before its operator runs `doctor`.
+const LEADER_POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 #[derive(Clone, Debug, Default)]
 pub struct Metrics {
@@ -59,25 +63,38 @@ impl Metrics {
 /// Runs until `stopping`. A failed backup is logged, counted, shown in the status, and retried after up to one interval.
 pub async fn run(handle: Handle, config: config::Backup, metrics: Metrics, stopping: CancellationToken) {
     let turns = async {
-        let mut last = None;
-        let mut failures = 0;
+        let mut told = Backups {
+            interval_ms: Some(u64::try_from(config.interval.as_millis()).unwrap_or(u64::MAX)),
+            is_directory: directory(&config.url).is_some(),
+            ..Backups::default()
+        };
+        let (mut last, mut failures) = (None, 0);
         loop {
-            sleep(jittered(POLL_INTERVAL.min(config.interval))).await;
-            let taken = if handle.leader() == Some(handle.node_id()) {
-                take_if_due(&handle, &config, &metrics, &mut last).await
-            } else {
-                Ok(())
-            };
+            // A new cluster has a leader before it has anything to back up.
+            if handle.leader() != Some(handle.node_id()) || !matches!(handle.readiness(), Readiness::Ready) {
+                (told.leads_since_ms, failures) = (None, 0);
+                handle.report_backups(told, failures);
+                sleep(LEADER_POLL_INTERVAL).await;
+                continue;
+            }
+            told.leads_since_ms.get_or_insert(handle.now_ms());
+            handle.report_backups(told, failures);
+            let taken = take_if_due(&handle, &config, &metrics, &mut last, &mut told.newest_at_ms).await;
             failures = if taken.is_ok() { 0 } else { failures + 1 };
-            handle.report_failed_backups(failures);
+            handle.report_backups(told, failures);
             if let Err(error) = taken {
                 tracing::error!(error = with_causes(&*error), "no backup was taken");
                 metrics.failures.inc();
                 sleep(jittered(config.interval)).await;
             }
+            sleep(jittered(POLL_INTERVAL.min(config.interval))).await;
         }
     };
     let _: Option<()> = stopping.run_until_cancelled(turns).await;
+}
+
+fn directory(url: &str) -> Option<&Path> {
+    url.strip_prefix("file://").map(Path::new)
 }
 
 /// Returns 50 to 100 % of `time`, so that nodes that start together do not poll together.
@@ -91,16 +108,21 @@ async fn take_if_due(
     config: &config::Backup,
     metrics: &Metrics,
     last: &mut Option<Instant>,
+    newest_at_ms: &mut Option<u64>,
 ) -> anyhow::Result<()> {
     let began = Instant::now();
     if last.is_some_and(|last| began.duration_since(last) < config.interval) {
         return Ok(());
     }
+    if let Some(path) = directory(&config.url) {
+        fs::create_dir_all(path).with_context(|| format!("cannot create {}", path.display()))?;
+    }
     let place = Target::place(&config.url)?;
     let cluster_id = handle.cluster_id();
     let at_ms = handle.now_ms();
-    if !BackupName::is_next_due(&BackupName::among(&place.names().await?, cluster_id), at_ms, config.interval)
-    {
+    let kept = BackupName::among(&place.names().await?, cluster_id);
+    *newest_at_ms = BackupName::newest_at_ms(&kept, at_ms);
+    if !BackupName::is_next_due(&kept, at_ms, config.interval) {
         return Ok(());
     }
 
@@ -113,7 +135,7 @@ async fn take_if_due(
         require_space(&path, size_bytes)?;
     }
     store(file.path(), &target, &super::Progress::default()).await?;
-    *last = Some(began);
+    (*last, *newest_at_ms) = (Some(began), Some(at_ms));
     tracing::info!(backup = target.to_string(), bytes = size_bytes, "backup taken and verified");
     metrics.last_success.set(i64::try_from(at_ms / 1_000).unwrap_or(i64::MAX));
     metrics.size_bytes.set(i64::try_from(size_bytes).unwrap_or(i64::MAX));

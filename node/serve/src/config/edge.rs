@@ -99,6 +99,7 @@ pub(super) fn read_serving(root: &mut Table<'_>, directory: &Path) -> Config {
     Config {
         insecure: root.or("insecure", false),
         hides_names: false,
+        shared: super::shared::SharedSettings::new(),
         tls: Tls::read(root, directory),
         listen: read_listen(root),
         freshness: Freshness::read(root),

@@ -70,12 +70,12 @@ pub(super) fn read_token_and_file(
     let Some(path) = file else { return Some((token?, None)) };
     // The working directory comes first, because released configurations rely on it.
     let path = if path.exists() { path } else { directory.join(path) };
-    let problem = match token {
-        Some(_) => format!("is set beside {}: keep one of them", table.path_of("token")),
-        None => match token_in(&path) {
-            Ok(token) => return Some((token, Some(path))),
-            Err(problem) => problem,
-        },
+    let problem = match (token_in(&path), token) {
+        (Ok(read), token) if token.as_ref().is_none_or(|token| token.expose() == read.expose()) => {
+            return Some((read, Some(path)));
+        }
+        (Err(problem), None) => problem,
+        _ => format!("is set beside {}: keep one of them", table.path_of("token")),
     };
     table.refuse("token_file", problem);
     None

@@ -282,6 +282,6 @@ fn is_http_url(text: &str) -> bool {
 pub(super) fn is_url(text: &str) -> bool {
     text.split_once("://").is_some_and(|(scheme, rest)| {
         let scheme_is_valid = scheme.bytes().all(|b| b.is_ascii_alphanumeric() || b == b'+');
-        scheme_is_valid && !scheme.is_empty() && !rest.is_empty() && !rest.contains('@')
+        scheme_is_valid && !scheme.is_empty() && !rest.is_empty() && (scheme == "file" || !rest.contains('@'))
     })
 }

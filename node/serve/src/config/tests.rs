@@ -224,7 +224,9 @@ fn config_output_hides_join_token() {
     let path = file.path().to_str().unwrap();
     let joined = with_flags(&[("join.token_file", path)]).unwrap().config.join;
     assert_eq!(joined.token.unwrap().expose(), token);
-    let both = problems(with_flags(&[("join.token_file", path), ("join.token", token)]));
+    assert!(with_flags(&[("join.token_file", path), ("join.token", token)]).is_ok());
+    let both =
+        problems(with_flags(&[("join.token_file", path), ("join.token", "join-anotheranotheranother")]));
     assert!(both[0].starts_with("join.token_file ") && both[0].contains("keep one"), "{both:?}");
 }
 

@@ -51,6 +51,9 @@ async fn identify(access: &Access, headers: &HeaderMap) -> Result<Operator, (Rea
     let text = if !auth.has_operators() {
         "this node knows no operator token: list the SHA-256 of one under `auth.operator_token_sha256` in its \
          configuration"
+    } else if auth.is_retired(token) {
+        "this first token is retired, because it has left the files of all voters: use its successor, or make one with \
+         `meridian token`"
     } else if is_key {
         "this is an sdk key: administration needs an operator token"
     } else if token.starts_with(meridian_proto::SIGN_IN_PREFIX) {

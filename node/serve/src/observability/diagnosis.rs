@@ -19,6 +19,7 @@ pub enum Subject {
     Votes,
     /// Whether the cluster survives the loss of a disk.
     Redundancy,
+    Backups,
     Members,
     Versions,
     Configuration,
@@ -58,6 +59,7 @@ impl Subject {
             Self::Clocks => ("clocks", "doctor.md#clocks"),
             Self::Votes => ("votes", "members-and-placement.md#votes"),
             Self::Redundancy => ("redundancy", "members-and-placement.md#votes"),
+            Self::Backups => ("backups", "production.md#backups"),
             Self::Members => ("members", "running-a-node.md#health"),
             Self::Versions => ("versions", "upgrading.md"),
             Self::Configuration => ("configuration", "running-a-node.md#configuration"),

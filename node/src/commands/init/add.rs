@@ -1,7 +1,7 @@
 //! `meridian init --add`: writes the directory of one more node or edge beside those of the founders.
 //!
-//! The settings are copied from a node's file, so that the cluster-wide ones agree. The command needs no running
-//! cluster. The directory appears atomically, and existing files are never touched.
+//! The settings are copied from a node's file, once the running cluster has confirmed that they are still its own.
+//! The directory appears atomically, and existing files are never touched.
 
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
@@ -9,15 +9,18 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::ValueEnum;
+use meridian_client::Options;
+use meridian_ctl::{Global, OutputFormat};
 use meridian_serve::config::{self, Sources};
 use tempfile::TempDir;
 use toml::{Table, Value};
 
-use super::{DATA_DIR, Init, NODE_FILE, Site, listed};
+use super::{DATA_DIR, Init, JOIN_TOKEN_FILE, NODE_FILE, Site, listed};
 use crate::commands::cert::authority::Purpose;
 use crate::commands::cert::folder::{CertificateDir, NodeFiles, PRIVATE_MODE, cannot_use, write_atomically};
 use crate::commands::token;
 
+mod compare;
 mod known;
 mod secrets;
 mod settings;
@@ -31,8 +34,6 @@ pub(super) use secrets::Secret;
 const EDGE_FILE: &str = "edge.toml";
 
 const EDGE_TOKEN_FILE: &str = "edge-token";
-
-const JOIN_TOKEN_FILE: &str = "join-token";
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, ValueEnum, serde::Serialize)]
 #[serde(rename_all = "lowercase")]
@@ -58,7 +59,8 @@ struct Addition<'a> {
 }
 
 /// Returns the text to print.
-pub(super) fn run(args: &Init, site: &Site, as_json: bool) -> anyhow::Result<String> {
+pub(super) async fn run(args: &Init, site: &Site, global: Global) -> anyhow::Result<String> {
+    let as_json = global.output == OutputFormat::Json;
     let root = std::path::absolute(&args.directory).with_context(|| cannot_use(&args.directory))?;
     let role = args.role.unwrap_or_default();
     let kind = if role == Role::Edge { "edge" } else { "node" };
@@ -71,6 +73,9 @@ pub(super) fn run(args: &Init, site: &Site, as_json: bool) -> anyhow::Result<Str
         cluster: CertificateDir::at(&root),
     };
     let mut warnings = addition.check()?;
+    if !args.no_compare {
+        warnings.extend(compare::with_cluster(&addition, global).await?);
+    }
     let unfinished = TempDir::with_prefix_in(".meridian-init-", &root).with_context(|| cannot_use(&root))?;
     let mut settings = match role {
         Role::Edge => settings::of_edge(&addition)?,
@@ -102,6 +107,13 @@ impl Addition<'_> {
     /// The node whose settings are copied.
     fn model(&self) -> &KnownNode {
         &self.nodes[0]
+    }
+
+    /// Those of the known nodes, each with its region.
+    fn endpoints(&self) -> Vec<String> {
+        let scheme = if self.model().settings.contains_key("tls") { "https" } else { "http" };
+        let nodes = self.nodes.iter().take(Options::MAX_ENDPOINTS);
+        nodes.map(|node| format!("{}={scheme}://{}", node.region, node.grpc)).collect()
     }
 
     fn config_file(&self) -> &'static str {
@@ -239,7 +251,9 @@ impl Addition<'_> {
         let named = named.into_iter().filter_map(|(table, key)| settings.get(table)?.get(key));
         let relays = settings.get("events").and_then(|events| events.get("relay")?.as_array());
         let of_relays = relays.into_iter().flatten().filter_map(|relay| relay.get("key_file"));
-        for name in named.chain(of_relays).filter_map(Value::as_str) {
+        // The unit reads the credentials for backups from this file.
+        let variables = (self.role != Role::Edge).then_some("environment");
+        for name in named.chain(of_relays).filter_map(Value::as_str).chain(variables) {
             let from = self.model().file.with_file_name(name);
             if !name.contains('/') && from.exists() {
                 fs::copy(&from, directory.join(name)).with_context(|| cannot_use(&from))?;

@@ -15,9 +15,15 @@ pub(super) fn init(directory: &Path, words: &str) -> anyhow::Result<Value> {
 }
 
 pub(super) fn run_line(line: &str) -> anyhow::Result<Value> {
-    let command = Init::augment_args(clap::Command::new("init"));
-    let matches = command.try_get_matches_from(line.split(' ')).unwrap();
-    let output = run(Init::from_arg_matches(&matches).unwrap(), true)?;
+    let command = Global::augment_args(Init::augment_args(clap::Command::new("init")));
+    let matches = command.try_get_matches_from(line.split(' ').chain(["--output=json"])).unwrap();
+    let args = Init::from_arg_matches(&matches).unwrap();
+    let output = if args.add.is_some() {
+        futures::FutureExt::now_or_never(run(Global::from_arg_matches(&matches).unwrap(), args)).unwrap()?
+    } else {
+        // Without the context, which would go into the user's home directory.
+        view::json(&found(args)?, &Ok(()))
+    };
     Ok(serde_json::from_str(&output).unwrap())
 }
 
@@ -105,7 +111,7 @@ fn init_with_own_certificates_writes_only_configs() {
         names.sort();
         names
     };
-    assert_eq!(names(&directory), ["node-1", "node-2", "node-3"]);
+    assert_eq!(names(&directory), ["node-1", "node-2", "node-3", "operator-token", "values.yaml"]);
     assert_eq!(names(&directory.join("node-1")), ["node.toml"]);
     assert!(text_of(&output, 0).contains("certificate_file = \"peer.pem\""));
 }

@@ -1,16 +1,17 @@
 //! The output of `meridian init`: the tokens and the next steps.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
+use meridian_client::Error;
 use meridian_ctl::shell_word;
 use serde_json::json;
 
-use super::{Cluster, NODE_FILE, Site};
+use super::{Cluster, NODE_FILE, OPERATOR_TOKEN_FILE, Site};
 use crate::commands::cert::folder::CertificateDir;
 use crate::commands::cert::path_word;
 
-pub(super) fn json(cluster: &Cluster) -> String {
+pub(super) fn json(cluster: &Cluster, context: &Result<(), Error>) -> String {
     let folder = CertificateDir::at(&cluster.directory);
     let node = |site: &Site| {
         json!({
@@ -27,8 +28,10 @@ pub(super) fn json(cluster: &Cluster) -> String {
         "cluster_id": cluster.id.as_str(),
         "operator_token": cluster.operator_token,
         "join_token": cluster.join_token,
+        "token_file": cluster.directory.join(OPERATOR_TOKEN_FILE).display().to_string(),
+        "context": context.is_ok().then_some(cluster.id.as_str()),
         "endpoints": cluster.args.nodes.iter().map(|site| cluster.address(site)).collect::<Vec<_>>(),
-        "agents": cluster.regions().map(|region| (region, cluster.endpoints_from(region))).collect::<BTreeMap<_, _>>(),
+        "agents": cluster.regions().map(|region| (region, endpoints_from(cluster, region))).collect::<BTreeMap<_, _>>(),
         "ca_file": shown(folder.authority().certificate),
         "client_certificate_file": shown(folder.client().certificate),
         "client_key_file": shown(folder.client().key),
@@ -38,7 +41,7 @@ pub(super) fn json(cluster: &Cluster) -> String {
     .to_string()
 }
 
-pub(super) fn text(cluster: &Cluster) -> String {
+pub(super) fn text(cluster: &Cluster, context: &Result<(), Error>) -> String {
     let folder = CertificateDir::at(&cluster.directory);
     let mut text = String::new();
     for warning in &cluster.warnings {
@@ -48,8 +51,10 @@ pub(super) fn text(cluster: &Cluster) -> String {
     if let Some(token) = &cluster.join_token {
         let _ = writeln!(text, "join token       {token}");
     }
-    text.push_str(
-        "Store the tokens now: they are not shown again, and the files hold only their hashes.\n\n",
+    let _ = writeln!(
+        text,
+        "The tokens are in private files in {}. The nodes get only their hashes.\n",
+        cluster.directory.display()
     );
     if cluster.args.own_certificates {
         let _ = writeln!(
@@ -62,7 +67,7 @@ pub(super) fn text(cluster: &Cluster) -> String {
             cluster.id
         );
     }
-    let on_one_machine = cluster.args.nodes.iter().any(|site| site.host.is_loopback());
+    let on_one_machine = cluster.is_on_one_machine();
     let _ = writeln!(
         text,
         "Then start each node{}:",
@@ -81,38 +86,36 @@ pub(super) fn text(cluster: &Cluster) -> String {
             );
         }
     }
-    let _ = write!(
+    let _ = match context {
+        Ok(()) => writeln!(
+            text,
+            "Check it through its context:\n  meridian doctor --context {}\nOr set these variables:",
+            cluster.id
+        ),
+        Err(error) => {
+            writeln!(text, "No context is stored: {error}. Set these variables, and run `meridian doctor`:")
+        }
+    };
+    let endpoints: Vec<_> = cluster.args.nodes.iter().map(|site| cluster.labelled(site)).collect();
+    let _ = writeln!(text, "  export MERIDIAN_ENDPOINTS={}", shell_word(&endpoints.join(",")));
+    let _ = writeln!(
         text,
-        "and ask it:
-  export MERIDIAN_ENDPOINTS={}
-  export MERIDIAN_TOKEN=…   # the operator token
-",
-        shell_word(&cluster.labelled(cluster.args.nodes.iter()))
+        "  export MERIDIAN_TOKEN=$(cat {})",
+        path_word(&cluster.directory.join(OPERATOR_TOKEN_FILE))
     );
-    if cluster.made_certificates() {
-        let _ = writeln!(text, "  export MERIDIAN_CA={}", path_word(&folder.authority().certificate));
-        if cluster.args.client_certificates == meridian_serve::config::ClientCertificates::Required {
-            let client = folder.client();
-            let _ = writeln!(text, "  export MERIDIAN_CLIENT_CERTIFICATE={}", path_word(&client.certificate));
-            let _ = writeln!(text, "  export MERIDIAN_CLIENT_KEY={}", path_word(&client.key));
+    let tls = cluster.tls_files();
+    for (name, path) in [("CA", tls.ca), ("CLIENT_CERTIFICATE", tls.certificate), ("CLIENT_KEY", tls.key)] {
+        if let Some(path) = path {
+            let _ = writeln!(text, "  export MERIDIAN_{name}={}", path_word(&path));
         }
     }
-    let _ = write!(
-        text,
-        "  meridian status
-
-To keep these variables and the token for other shells, which then add --context {0}:
-  meridian context set {0}
-
-Give each agent the settings of its own region, so that it gets a rollout in that region's stage:
-",
-        cluster.id
-    );
+    text.push_str("\nGive each agent the settings of its own region, so that it gets a rollout in that region's stage:\n");
+    let authority = if cluster.args.no_tls { "" } else { " --ca ca.pem" };
     for region in cluster.regions() {
-        let endpoints = cluster.endpoints_from(region);
+        let endpoints = endpoints_from(cluster, region);
         let _ = writeln!(
             text,
-            "  meridian agent --region {region} --endpoints {} --cache-dir DIR",
+            "  meridian agent --region {region} --endpoints {}{authority} --key KEY --cache-dir DIR",
             shell_word(&endpoints)
         );
     }
@@ -133,27 +136,9 @@ Certificates are valid for {} days. To renew them:
     text
 }
 
-impl Cluster {
-    fn made_certificates(&self) -> bool {
-        !self.args.no_tls && !self.args.own_certificates
-    }
-
-    fn address(&self, site: &Site) -> String {
-        format!("{}://{}", if self.args.no_tls { "http" } else { "https" }, site.grpc())
-    }
-
-    fn labelled<'a>(&self, sites: impl Iterator<Item = &'a Site>) -> String {
-        sites.map(|site| format!("{}={}", site.region, self.address(site))).collect::<Vec<_>>().join(",")
-    }
-
-    fn regions(&self) -> impl Iterator<Item = &str> {
-        self.args.nodes.iter().map(|site| site.region.as_str()).collect::<BTreeSet<_>>().into_iter()
-    }
-
-    /// All endpoints, with those of this region first, because a client without `--region` takes the first label for its own.
-    fn endpoints_from(&self, region: &str) -> String {
-        let (own, others): (Vec<_>, Vec<_>) =
-            self.args.nodes.iter().partition(|site| site.region.as_str() == region);
-        self.labelled(own.into_iter().chain(others))
-    }
+/// All endpoints, with those of this region first, because a client without `--region` takes the first label for its own.
+fn endpoints_from(cluster: &Cluster, region: &str) -> String {
+    let (own, others): (Vec<_>, Vec<_>) =
+        cluster.args.nodes.iter().partition(|site| site.region.as_str() == region);
+    own.into_iter().chain(others).map(|site| cluster.labelled(site)).collect::<Vec<_>>().join(",")
 }

@@ -11,7 +11,6 @@ def prepare(site):
     made = json.loads(site.run(f"meridian init cluster --cluster-id acme --join-token {nodes} --output json 2>/dev/null"))
     endpoints = ",".join(f"https://10.{id}.0.5:7400" for id in FOUNDERS)
     site.run(f"export MERIDIAN_ENDPOINTS={endpoints} MERIDIAN_TOKEN={made['operator_token']} MERIDIAN_CA={made['ca_file']}")
-    site.run(f"(umask 077 && echo {made['join_token']} > join-token)")
     for id in FOUNDERS:
         site.run(f"scp -r cluster/node-{id} root@10.{id}.0.5:/etc/meridian")
         site.run("chown -R meridian /etc/meridian && systemctl enable --now meridian", on=f"node-{id}")

@@ -101,6 +101,11 @@ impl State {
     fn about(&self, mutation: &Mutation) -> Option<Record> {
         Some(match mutation {
             Mutation::Tick => return None,
+            Mutation::ListFirstTokens { listed } => plain(
+                action::NOTE,
+                "cluster".to_owned(),
+                self.directory.fleet.first_tokens.retirement(listed)?,
+            ),
             Mutation::RaiseStateVersion { version } => {
                 plain(action::RAISE_STATE_VERSION, "cluster".to_owned(), format!("to {version}"))
             }

@@ -106,6 +106,7 @@ impl Directory {
             | RowKey::Issuer(_)
             | RowKey::IssuerRule(..)
             | RowKey::Placement
+            | RowKey::FirstTokens
             | RowKey::Drained(_)
             | RowKey::Retired(_)
             | RowKey::Event(_)
@@ -149,6 +150,7 @@ impl Directory {
             | RowKey::Issuer(_)
             | RowKey::IssuerRule(..)
             | RowKey::Placement
+            | RowKey::FirstTokens
             | RowKey::Drained(_)
             | RowKey::Retired(_)
             | RowKey::Event(_)

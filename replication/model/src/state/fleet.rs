@@ -1,11 +1,12 @@
 //! Decides placement, drains and retirements, and writes the journal. Its texts are hashed state.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use super::{Changes, State, within};
 use crate::audit;
 use crate::bounds;
-use crate::fleet::{Event, NodeId, Placement};
+use crate::fleet::{Event, NodeId, Placement, TokenPrefix};
 use crate::ids::Name;
 use crate::outcome::{Outcome, Refusal};
 use crate::row::RowKey;
@@ -93,6 +94,22 @@ impl State {
             self.note(by, format!("{} left the cluster for good", list(&left)), changes);
         }
         Outcome::Done
+    }
+
+    pub(super) fn list_first_tokens(
+        &mut self,
+        by: By,
+        listed: &BTreeSet<TokenPrefix>,
+        changes: &mut Changes,
+    ) {
+        let before = self.directory.fleet.first_tokens.clone();
+        let Some(after) = before.after(listed) else { return };
+        self.edit_row(RowKey::FirstTokens, changes, |directory| {
+            directory.fleet.first_tokens = Arc::new(after)
+        });
+        if let Some(text) = before.retirement(listed) {
+            self.note(by, text, changes);
+        }
     }
 
     /// Appends to the journal, and drops the oldest entry past the bound.

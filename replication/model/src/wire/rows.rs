@@ -19,7 +19,7 @@ use super::{
 use crate::audit::{Head, Link, Record};
 use crate::credential::{Expired, ExpiredCredential, KeyKind, Operator, SdkKey};
 use crate::facts::{Action, Provenance};
-use crate::fleet::{Event, Placement};
+use crate::fleet::{Event, FirstTokens, Placement, TokenPrefix};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::project::{Environment, Project, Release, ServedPointer};
 use crate::quota::QuotaOverride;
@@ -272,6 +272,22 @@ pub(crate) fn read_placement_row(row: &[u8]) -> Result<Placement, DecodeError> {
         version: row.version,
         regions: names(&row.regions)?,
         repair_after_ms: row.repair_after_ms,
+    })
+}
+
+pub(crate) fn first_tokens_row(tokens: &FirstTokens) -> Vec<u8> {
+    pb::FirstTokensRow {
+        listed: tokens.listed.iter().map(|token| token.0).collect(),
+        retired: tokens.retired.iter().map(|token| token.0).collect(),
+    }
+    .encode_to_vec()
+}
+
+pub(crate) fn read_first_tokens_row(row: &[u8]) -> Result<FirstTokens, DecodeError> {
+    let row = pb::FirstTokensRow::decode(row)?;
+    Ok(FirstTokens {
+        listed: row.listed.into_iter().map(TokenPrefix).collect(),
+        retired: row.retired.into_iter().map(TokenPrefix).collect(),
     })
 }
 

@@ -117,6 +117,8 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         1 => (nodes(), any::<bool>()).prop_map(|(nodes, undrain)| Mutation::Drain { nodes, undrain }),
         1 => nodes().prop_map(|nodes| Mutation::Retire { nodes }),
         1 => Just(Mutation::Settle),
+        1 => proptest::collection::btree_set((0..4_u32).prop_map(meridian_model::fleet::TokenPrefix), 0..3)
+            .prop_map(|listed| Mutation::ListFirstTokens { listed }),
         1 => (1..=3u32).prop_map(|version| Mutation::RaiseStateVersion { version }),
         1 => Just(Mutation::Note { text: "a".repeat(1_023) + "ä" }),
     ]

@@ -57,6 +57,7 @@ fn owner_of(directory: &Directory, key: &RowKey) -> Option<Owner> {
         | RowKey::Request(_)
         | RowKey::Repeats(_)
         | RowKey::Placement
+        | RowKey::FirstTokens
         | RowKey::Drained(_)
         | RowKey::Retired(_)
         | RowKey::Event(_)

@@ -156,7 +156,9 @@ proptest! {
             );
             let pauses_again = resumes && command.facts.as_ref().is_some_and(|facts| facts.pauses_mirror);
             let paused_before = if pauses_again { 0 } else { paused(&state) };
-            let (tick, changes) = (matches!(command.mutation, Mutation::Tick), state.apply(command).changes);
+            // A list of first tokens has a record only if it retires one.
+            let tick = matches!(command.mutation, Mutation::Tick | Mutation::ListFirstTokens { .. });
+            let changes = state.apply(command).changes;
             let grown = state.directory().audit_head().sequence - before;
             // The consequences for a mirror, a rollout, pins and the queue have further records.
             let rolls = paused(&state) > paused_before || changes.rows.iter().any(|(key, _)| {

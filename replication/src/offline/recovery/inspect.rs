@@ -197,7 +197,7 @@ impl Tail {
 /// `None` for a tick.
 fn describe(command: &Command) -> Option<Unconfirmed> {
     let what = match &command.mutation {
-        Mutation::Tick => return None,
+        Mutation::Tick | Mutation::ListFirstTokens { .. } => return None,
         Mutation::CreateProject { project } => format!("create project {project}"),
         Mutation::CreateEnvironment { environment } => format!("create environment {environment}"),
         Mutation::CreateKey { environment, hash, .. } => format!("create key {} of {environment}", hash.id()),

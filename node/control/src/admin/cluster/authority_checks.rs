@@ -1,4 +1,4 @@
-//! Names the members that need each authority while the cluster trusts several, so that an operator drops none too early.
+//! Names the members that need each authority while one is unused or not trusted by all, so that an operator drops none too early.
 
 use meridian_proto::admin::Diagnosis;
 use meridian_proto::raft::TrustedAuthority;
@@ -22,7 +22,13 @@ fn of_file(reports: &[NodeReport], is_for_learners: bool) -> Option<Diagnosis> {
             ids.push(authority.id.clone());
         }
     }
-    if ids.len() < 2 {
+    let told = || reports.iter().map(trusted).filter(|all| !all.is_empty());
+    // As with an authority for each region. Learners come and go, and a silent member is a finding of its own.
+    let is_settled = |id: &String| {
+        (is_for_learners || told().flatten().any(|it| it.id == *id && it.is_own))
+            && told().all(|all| all.iter().any(|it| it.id == *id))
+    };
+    if ids.len() < 2 || ids.iter().all(is_settled) {
         return None;
     }
     let unknown = members(reports, |all| !all.iter().any(|it| it.is_own));
@@ -78,6 +84,7 @@ mod tests {
     #[test]
     fn doctor_names_the_members_that_need_each_authority() {
         assert_eq!(seen(&["Al", "aL", ""]), "");
+        assert_eq!(seen(&["Ab", "aB"]), "");
         assert_eq!(
             seen(&["Ba", "A"]),
             "b is needed by node 1; b is not trusted by node 2; a is needed by node 2"

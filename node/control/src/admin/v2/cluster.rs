@@ -5,9 +5,12 @@ use std::cmp::Reverse;
 use std::time::Duration;
 
 use meridian_model::credential::Operator;
-use meridian_model::{EnvironmentRef, Name};
+use meridian_model::{EnvironmentRef, Name, Role};
 use meridian_proto::admin::GetLastUseRequest;
-use meridian_proto::admin_v2::{DescribeClusterRequest, DescribeClusterResponse, ExpiringCredential, Faults};
+use meridian_proto::admin_v2::{
+    DescribeClusterRequest, DescribeClusterResponse, ExpiringCredential, Faults, VoterSettings,
+};
+use meridian_replication::NodeStatus;
 use meridian_serve::now_ms;
 use meridian_serve::reviews::{Pending, Summary, has_readers};
 use meridian_serve::tls::validity::{SOON, warning_time};
@@ -45,6 +48,7 @@ pub(super) async fn describe_cluster(
 ) -> Result<DescribeClusterResponse, Status> {
     let mut expiring = expiring(caller, now_ms());
     let mut response = DescribeClusterResponse::default();
+    response.cluster_id = caller.handle().cluster_id().to_owned();
     response.expiring_count = expiring.len() as u32;
     expiring.sort_by_key(|credential| credential.expires_at_ms);
     expiring.truncate(MAX_ASKED);
@@ -53,6 +57,10 @@ pub(super) async fn describe_cluster(
         add_last_use(caller, &mut expiring),
         add_faults(caller, &mut response)
     );
+    if request.with_settings {
+        caller.has(Role::Reader, None)?;
+        response.voters = voter_settings(caller).await;
+    }
     if request.count_unstoppable {
         response.unstoppable = Some(unstoppable::count(caller).await);
     }
@@ -68,6 +76,17 @@ pub(super) async fn describe_cluster(
         .sort_by_cached_key(|it| (Reverse((it.silent_ms, it.is_stale)), it.region.clone(), it.name.clone()));
     response.edges.truncate(MAX_EDGES);
     Ok(response)
+}
+
+async fn voter_settings(caller: &Caller) -> Vec<VoterSettings> {
+    let reports = caller.handle().cluster_within(caller.time_left() / 2).await;
+    let answers = reports.into_iter().filter(|report| report.voter).filter_map(|report| report.status.ok());
+    let describe = |status: NodeStatus| {
+        let mut voter = VoterSettings::default();
+        (voter.node_id, voter.settings) = (status.node_id, status.shared_settings);
+        voter
+    };
+    answers.filter(|status| !status.shared_settings.is_empty()).map(describe).collect()
 }
 
 async fn add_faults(caller: &Caller, response: &mut DescribeClusterResponse) {

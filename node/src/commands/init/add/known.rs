@@ -77,6 +77,10 @@ impl KnownNode {
         self.settings.contains_key("tls") || self.settings.contains_key("peer_tls")
     }
 
+    pub(super) fn requires_client_certificates(&self) -> bool {
+        self.value("tls", "client_certificates").and_then(Value::as_str) == Some("required")
+    }
+
     pub(super) fn collides_with(&self, site: &Site) -> bool {
         let port = host_and_port(&self.grpc).1.and_then(|port| port.parse::<u16>().ok());
         self.host == site.host && port.is_some_and(|port| port.abs_diff(site.base_port) < PORTS_PER_NODE)

@@ -4,8 +4,8 @@ use std::net::SocketAddr;
 use std::path::Path;
 
 use anyhow::Context as _;
-use meridian_client::Options;
 use meridian_serve::config::schema;
+use meridian_serve::config::shared::own_backup_url;
 use toml::{Table, Value};
 
 use super::{Addition, EDGE_TOKEN_FILE};
@@ -23,6 +23,12 @@ pub(super) fn of_node(addition: &Addition<'_>) -> anyhow::Result<Table> {
     join.retain(|key, _| key == "token_sha256");
     let seeds = nodes.iter().map(|node| node.peer.as_str()).filter(|peer| *peer != site.peer());
     set(join, "seeds", seeds.collect::<Vec<_>>());
+    let model = addition.model();
+    let of_model =
+        model.settings.get("data_dir").and_then(Value::as_str).map(|path| own_backup_url(Path::new(path)));
+    if of_model.is_some_and(|url| model.value("backup", "url") == Some(&url.into())) {
+        set(table(&mut settings, "backup"), "url", own_backup_url(&addition.data_dir()));
+    }
     if settings.contains_key("peer_tls") {
         name_pair(table(&mut settings, "peer_tls"), &own_files().peer);
     }
@@ -39,19 +45,13 @@ pub(super) fn of_edge(addition: &Addition<'_>) -> anyhow::Result<Table> {
     table(&mut settings, "auth").remove("client_secrets_dir");
     table(&mut settings, "listen").remove("peer");
     let has_tls = model.settings.contains_key("tls");
-    let scheme = if has_tls { "https" } else { "http" };
-    let nodes = addition.nodes.iter().take(Options::MAX_ENDPOINTS);
     let upstream = table(&mut settings, "upstream");
-    set(
-        upstream,
-        "endpoints",
-        nodes.map(|node| format!("{}={scheme}://{}", node.region, node.grpc)).collect::<Vec<_>>(),
-    );
+    set(upstream, "endpoints", addition.endpoints());
     set(upstream, "token_file", EDGE_TOKEN_FILE);
     if has_tls {
         set(upstream, "ca_file", own_files().authority.display().to_string());
     }
-    if model.value("tls", "client_certificates").and_then(Value::as_str) == Some("required") {
+    if model.requires_client_certificates() {
         name_pair(upstream, &CertificateDir::at("").client());
     }
     Ok(settings)

@@ -16,7 +16,7 @@ fn founded(words: &str) -> (TempDir, serde_json::Value) {
 }
 
 fn add(directory: &TempDir, words: &str) -> anyhow::Result<serde_json::Value> {
-    run_line(&format!("init {} --add {words}", directory.path().display()))
+    run_line(&format!("init {} --no-compare --add {words}", directory.path().display()))
 }
 
 fn sources(directory: &TempDir, file: &str) -> Sources {

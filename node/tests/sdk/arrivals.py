@@ -22,7 +22,9 @@ RELAY = "import sys; from harness import Relay; Relay(sys.argv[1], port=int(sys.
 def edge_behind_relay(cluster, stack, region):
     """Returns the edge, and a function that cuts it off without closing its connection."""
     directory, port = cluster.nodes[0].data_dir.parent, reserve_ports()
-    relay = stack.enter_context(Daemon([sys.executable, "-c", RELAY, cluster.grpc, port], Path(directory, "relay.log"), ENVIRONMENT))
+    relay = stack.enter_context(
+        Daemon([sys.executable, "-c", RELAY, cluster.grpc, port], Path(directory, "relay.log"), ENVIRONMENT)
+    )
     token = cluster.run("operator", "create", "edge", "--role", "edge")["token"]
     edge = Node.edge(cluster, directory / "edge", token, region=region)
     edge.command[edge.command.index("--upstream") + 1] = f"127.0.0.1:{port}"

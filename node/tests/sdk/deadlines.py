@@ -42,7 +42,9 @@ def roll_out(client, cluster, driver, proxy):
         environment = Environment(cluster, f"demo/{client.name}-{place}", "flagd")
         cluster.publish(environment.name, document("flagd", True), "flagd")
         cluster.meridian("rollout", "use", environment.name, "careful")
-        address = cluster.start_agent(environment.secret.key)[0] if place == "agent" else proxy if place == "proxy" else cluster.grpc
+        address = (
+            cluster.start_agent(environment.secret.key)[0] if place == "agent" else proxy if place == "proxy" else cluster.grpc
+        )
         sources[environment.name] = replace(environment.secret, grpc=address)
     for number in range(PROVIDERS):
         time.sleep(APART_S * (number > 0))

@@ -183,6 +183,8 @@ def run_chart(containers):
     made = json.loads(
         meridian("init", "cluster", "--cluster-id=acme", "--join-token", "--profile=wan", *founders, "--output=json")
     )
+    sets = of_kind(render(yaml.safe_load((work / "cluster/values.yaml").read_text())), "StatefulSet")
+    assert {f"{it['metadata']['name']}-0" for it in sets} == {pods[1], pods[2], pods[3]}, "the values of init run other pods"
     environment["MERIDIAN_TOKEN"] = made["operator_token"]
     release.create("meridian-secrets", {"MERIDIAN_JOIN__TOKEN": made["join_token"]})
     for node in [1, 2, 3]:

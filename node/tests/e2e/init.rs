@@ -1,5 +1,6 @@
 //! `meridian init` writes a cluster that starts and enforces its TLS settings.
 
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::Path;
 use std::process::Command;
 
@@ -93,6 +94,25 @@ fn init_refuses_used_directory_and_invalid_node() {
     meridian(&["init", place, "--cluster-id", "acme", "--node", "1=r@h"])
         .fails(2, &["write ID=REGION/ZONE@HOST"]);
     assert_eq!(std::fs::read(mine).unwrap(), b"mine");
+}
+
+#[test]
+fn init_stores_a_context_but_neither_replaces_nor_selects_one() {
+    let directory = tempfile::tempdir().unwrap();
+    let home = [("XDG_CONFIG_HOME", directory.path().to_str().unwrap())];
+    for (name, host, said) in
+        [("one", "10.1.0.5", "--context acme"), ("two", "10.2.0.5", "acme exists already")]
+    {
+        let (place, node) = (directory.path().join(name), format!("1=us-east/a@{host}"));
+        meridian_with(&home, &["init", place.to_str().unwrap(), "--cluster-id", "acme", "--node", &node])
+            .says(&[said]);
+    }
+    let listed = meridian_with(&home, &["context", "list", "--output", "json"]).json();
+    let context = &listed["contexts"][0];
+    assert_eq!(context["endpoints"], serde_json::json!(["us-east=https://10.1.0.5:7400"]));
+    assert_eq!(context["selected"], false);
+    let token = std::fs::metadata(context["token_file"].as_str().unwrap()).unwrap();
+    assert_eq!(token.permissions().mode() & 0o777, 0o600);
 }
 
 #[test]

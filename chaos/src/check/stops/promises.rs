@@ -74,7 +74,7 @@ impl Stops {
             format!("{fault}: {application} had the flag on again {}", span(*at_us, *for_ms))
         });
         let has_stop = |wait: &&Wait| matches!(wait.arrival, Arrival::Came { .. } | Arrival::NeverOn);
-        let promise = "no SDK goes back from a stop, unless a balancer sends it to an isolated node";
+        let promise = "no SDK goes back from a stop";
         Finding::new(promise, self.waits.iter().filter(has_stop).count(), violations.collect())
     }
 

@@ -53,14 +53,17 @@ export class Watch extends EventTarget {
     if (this.error?.status === 401) return `Your sign-in has ended. What you see is from ${clock(this.#answeredAt)}.`;
     if (this.error) return `${sentence(this.error.message)} What you see is from ${clock(this.#answeredAt)}.`;
     const { stale, text } = this.news.freshness;
-    return stale ? `${sentence(text.replace(/\.$/, ""))} Without a leader nothing can be published, not even a kill switch.` : this.#withoutStop;
+    return stale
+      ? `${sentence(text.replace(/\.$/, ""))} Without a leader nothing can be published, not even a kill switch.`
+      : this.#withoutStop;
   }
 
   /** Apart from the poll of the objects, because a silent member delays it by a second. */
   #pollRollout = oneAtATime(async () => {
     /** A view may have drawn the newest objects beside the rollout from before them, so a change of `carries` is news too.
      * @type {(rollout: Rollout | null) => string} */
-    const mark = (rollout) => JSON.stringify(rollout && [summary(rollout).text, rollout.stages.map(hasTarget), rollout.carries, rollout.carries_total]);
+    const mark = (rollout) =>
+      JSON.stringify(rollout && [summary(rollout).text, rollout.stages.map(hasTarget), rollout.carries, rollout.carries_total]);
     const before = mark(this.rollout);
     try {
       this.rollout = this.news.rollout && (await this.environment.rollout());

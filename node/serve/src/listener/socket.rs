@@ -288,6 +288,8 @@ struct WriteBuffer<T> {
     /// Size of the last send and capacity of the next buffer, because growing a buffer copies it.
     last_bytes: usize,
     sent: usize,
+    /// Stays set after the buffer is empty, because TLS keeps what a full socket has not taken until it is flushed again.
+    needs_flush: bool,
     /// Known from the first write.
     is_http1: Option<bool>,
 }
@@ -300,13 +302,20 @@ impl<T> Clone for CoalescingWriter<T> {
 
 impl<T: AsyncWrite + Unpin> CoalescingWriter<T> {
     pub(super) fn new(stream: T) -> Self {
-        let inner = WriteBuffer { stream, buffer: Vec::new(), last_bytes: 0, sent: 0, is_http1: None };
+        let inner = WriteBuffer {
+            stream,
+            buffer: Vec::new(),
+            last_bytes: 0,
+            sent: 0,
+            needs_flush: false,
+            is_http1: None,
+        };
         Self(Arc::new(Mutex::new(inner)))
     }
 
     pub(super) fn end_turn(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
-        if inner.buffer.is_empty() { Poll::Ready(Ok(())) } else { inner.poll_send(context) }
+        if inner.needs_flush { inner.poll_send(context) } else { Poll::Ready(Ok(())) }
     }
 }
 
@@ -319,9 +328,13 @@ impl<T: AsyncWrite + Unpin> WriteBuffer<T> {
                 bytes => self.sent += bytes,
             }
         }
-        self.last_bytes = self.buffer.len();
-        (self.buffer, self.sent) = (Vec::new(), 0);
-        Pin::new(&mut self.stream).poll_flush(context)
+        if !self.buffer.is_empty() {
+            self.last_bytes = self.buffer.len();
+            (self.buffer, self.sent) = (Vec::new(), 0);
+        }
+        ready!(Pin::new(&mut self.stream).poll_flush(context))?;
+        self.needs_flush = false;
+        Poll::Ready(Ok(()))
     }
 }
 
@@ -355,6 +368,7 @@ impl<T: AsyncWrite + Unpin> AsyncWrite for CoalescingWriter<T> {
         if inner.buffer.len() + bytes > MAX_BUFFER_BYTES {
             ready!(inner.poll_send(context))?;
         }
+        inner.needs_flush = true;
         if bytes > MAX_BUFFER_BYTES {
             return Pin::new(&mut inner.stream).poll_write_vectored(context, slices);
         }

@@ -141,6 +141,20 @@ async fn writer_coalesces_writes_of_one_turn() {
 }
 
 #[tokio::test]
+async fn writer_flushes_until_a_full_socket_has_taken_everything() {
+    for bytes in [1_000, MAX_BUFFER_BYTES + 1] {
+        let (socket, mut client) = tokio::io::duplex(bytes - 1);
+        // Like TLS, it takes more than the socket does.
+        let mut writer = CoalescingWriter::new(tokio::io::BufWriter::with_capacity(2 * bytes, socket));
+        writer.write_all(&vec![0; bytes]).await.unwrap();
+        assert!(poll_fn(|context| writer.end_turn(context)).now_or_never().is_none());
+        client.read_exact(&mut vec![0; bytes - 1]).await.unwrap();
+        poll_fn(|context| writer.end_turn(context)).await.unwrap();
+        assert!(client.read_u8().now_or_never().is_some(), "the end of {bytes} bytes has stayed behind");
+    }
+}
+
+#[tokio::test]
 async fn writer_does_not_copy_http1() {
     let mut writer = CoalescingWriter::new(Recorder { max_write: 1_000, ..Recorder::default() });
     writer.write_all(b"HTTP/1.1 200 OK").await.unwrap();

@@ -152,6 +152,10 @@ pub enum Command {
     #[command(subcommand, name = "flag", visible_alias = "object")]
     Object(objects::ObjectCommand),
 
+    /// Create segments, which are named groups of users that several flags share
+    #[command(subcommand)]
+    Segment(objects::SegmentCommand),
+
     /// Manage overwrite protection, which keeps a publish from undoing a kill switch, a rollback or a manual change
     ///
     /// `meridian help pins` explains what a pin protects, and when it ends.
@@ -341,6 +345,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Rollback(args) => publish::rollback(client, args, output).await,
         Command::Rollout(command) => rollout::run(client, command, output).await,
         Command::Object(command) => objects::run(client, command, output).await,
+        Command::Segment(command) => objects::segment(client, command, output).await,
         Command::Pin(command) => pins::run(client, command, output).await,
         Command::Queue(command) => queue::run(client, command, output).await,
         Command::Reconcile(args) => reconcile::run(client, &connection.options, args, output).await,

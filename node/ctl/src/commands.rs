@@ -1,5 +1,6 @@
 //! One module per subject: arguments, calls, output and golden tests.
 
+mod by_name;
 pub(crate) mod contexts;
 mod deletions;
 pub(crate) mod doctor;

@@ -44,6 +44,16 @@ struct Doubted {
 
 /// Reads this file, or stdin for `-`.
 pub(crate) fn read(path: &str) -> Result<IdFile, CommandError> {
+    Ok(read_with_text(path)?.0)
+}
+
+/// Like [`read`], with the ids as they are written.
+pub(crate) fn read_with_ids(path: &str) -> Result<(IdFile, Vec<String>), CommandError> {
+    let (file, text) = read_with_text(path)?;
+    Ok((file, lines(&text).filter_map(|(_, line)| id(line).ok()).map(Cow::into_owned).collect()))
+}
+
+fn read_with_text(path: &str) -> Result<(IdFile, String), CommandError> {
     let name = if path == "-" { "stdin" } else { path };
     let refused = |why: String| {
         CommandError::new(Kind::DocumentRefused, why)
@@ -54,7 +64,7 @@ pub(crate) fn read(path: &str) -> Result<IdFile, CommandError> {
     let text = input::text_file(path, MAX_FILE_BYTES, refused)?.ok_or_else(|| {
         refused(format!("it has more than {MAX_FILE_BYTES} bytes: split it over several lists"))
     })?;
-    parse(name, &text, MAX_IDS_PER_LIST).map_err(refused)
+    Ok((parse(name, &text, MAX_IDS_PER_LIST).map_err(refused)?, text))
 }
 
 impl IdFile {

@@ -8,6 +8,7 @@ use std::time::{Duration, UNIX_EPOCH};
 
 use meridian_flags::objects::Index;
 use meridian_flags::rule_model::Flag;
+use meridian_flags::rule_model::vocabulary::Vocabulary;
 use meridian_flags::rules;
 use meridian_model::Shown;
 use serde::{Deserialize, Serialize};
@@ -45,6 +46,7 @@ pub struct Surroundings<'a> {
 /// A flag or a segment, with all that its rules use.
 pub struct Subject {
     flag: Flag,
+    vocabulary: &'static Vocabulary,
     attributes: Attributes,
     judge: Box<dyn Judge>,
 }
@@ -191,17 +193,19 @@ impl Subject {
                 },
             })
         })?;
-        Ok(Self { flag, attributes, judge })
+        let vocabulary = rules::vocabulary(index.format()).ok_or_else(has_no_rules)?;
+        attributes.tell_ids_apart(vocabulary);
+        Ok(Self { flag, vocabulary, attributes, judge })
     }
 
-    /// The attributes have the names of [`Explanation::attributes`], and `id` stands for the user's id in every format. An
+    /// The attributes have the names of [`Explanation::attributes`], or others that the format's [`Vocabulary`] knows. An
     /// empty attribute counts as not given.
     pub fn try_user(
         &self,
         user: &Context,
         surroundings: &Surroundings<'_>,
     ) -> Result<Explanation, ExplainError> {
-        let user = User::new(user, self.judge.id_attribute(), &self.attributes)?;
+        let user = User::new(user, self.vocabulary, &self.attributes)?;
         let mut outcomes = Vec::new();
         let mut alternatives = Vec::new();
         let answer = Budget::full().spend(|meter| {

@@ -25,6 +25,7 @@ use crate::json::text::{Layout, name_of, quoted, rewrite, splice};
 use crate::json::{Kind, Node, find};
 use crate::objects::nested::{self, Nested};
 use crate::objects::{Id, Index, ObjectError, Type, resolve, stop, switch};
+use crate::rules;
 use crate::stops::{self, Resumption, Stop};
 
 pub use check::{check, effect};
@@ -79,6 +80,7 @@ impl Change {
             (Err(ObjectError::Unknown(name)), Self::Stop | Self::Resume(_), Some(newest)) => {
                 Err(ObjectError::UnknownFlag { choices: choices(&name, newest), name })
             }
+            (Err(ObjectError::Unknown(_)), Self::Delete, Some(newest)) => rules::find(newest, name),
             (resolved, ..) => resolved,
         }
     }

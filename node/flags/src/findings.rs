@@ -89,6 +89,7 @@ pub mod rule {
         FLAGD_UNKNOWN_OPERATOR = "flagd/unknown-operator";
         FLAGD_UNKNOWN_VALUE = "flagd/unknown-value";
         FLAGD_UNKNOWN_VARIANT = "flagd/unknown-variant";
+        FLAGD_NUMBER_AS_ID = "flagd/number-as-id";
         FLAGD_WRONG_ARGUMENT = "flagd/wrong-argument";
         FLAGD_WRONG_TYPE = "flagd/wrong-type";
         HISTORY_GAP = "history/gap";
@@ -133,7 +134,6 @@ pub mod rule {
         RULES_COUNTRY = "rules/country";
         RULES_IGNORED = "rules/ignored";
         RULES_UNUSED_DEFAULT = "rules/unused-default";
-        RULES_USER_ID = "rules/user-id";
         STATSIG_DISABLED_WITH_RULES = "statsig/disabled-with-rules";
         STATSIG_GATE_CYCLE = "statsig/gate-cycle";
         STATSIG_MISSING_KEY = "statsig/missing-key";

@@ -4,6 +4,7 @@ pub(crate) mod countries;
 pub(crate) mod grammar;
 mod operator;
 mod types;
+pub mod vocabulary;
 
 pub use grammar::Abilities;
 pub use operator::{Operator, Takes};

@@ -3,19 +3,23 @@
 //! The document stays the source of truth. [`write`] changes only what differs from what [`read`] gave, so salts, ids
 //! and unknown members stay. What the model cannot express is a custom condition or a custom rule, which keeps its JSON.
 
+mod adjust;
 mod check;
+mod contradictions;
 mod copy;
+mod named_users;
+mod resolve;
+mod values;
 mod warnings;
 mod words;
-
-use std::cell::LazyCell;
-use std::collections::HashMap;
 
 use bytes::Bytes;
 use serde::Serialize;
 
+pub use adjust::Adjustment;
 pub use check::{Problem, Refused};
 pub use copy::{Copied, adopt, alike, copy, counterpart, with_booleans_of, with_percentages_of};
+pub use values::Typed;
 pub(crate) use warnings::warnings;
 
 use meridian_model::Shown;
@@ -27,8 +31,9 @@ use crate::formats::{dialect, stopping};
 use crate::json::Node;
 use crate::json::text::Layout;
 use crate::objects::Values;
-use crate::objects::{Index, SAFE_VALUE, Type, stop};
+use crate::objects::{self, Id, Index, ObjectError, SAFE_VALUE, Type, stop};
 use crate::rule_model::grammar::{self, Grammar, Source, Writing};
+use crate::rule_model::vocabulary::Vocabulary;
 use crate::rule_model::{Abilities, Condition, Flag, Kind, Reach, Rule, State, Test, ValueType, countries};
 use crate::stops::{self, without_record};
 
@@ -63,10 +68,27 @@ pub fn abilities(format: Format) -> Option<Abilities> {
     Some(dialect(format).rules?.abilities)
 }
 
+/// Like [`objects::resolve`], and finds a segment by its own name too, which is not always a part of its id.
+pub fn find(index: &Index, name: &str) -> Result<Id, ObjectError> {
+    objects::resolve(name, |id| index.get(id).is_some()).or_else(|error| match error {
+        ObjectError::Unknown(_) => {
+            grammar(index).ok().and_then(|it| copy::segment_named(index, it, name)).ok_or(error)
+        }
+        _ => Err(error),
+    })
+}
+
+/// What people may call a user's attributes. `None` if the format has no rules.
+pub fn vocabulary(format: Format) -> Option<&'static Vocabulary> {
+    Some(&dialect(format).rules?.vocabulary)
+}
+
 /// The rules of an object with their sentences. `None` if it does not exist, or has no rules.
 pub fn read(index: &Index, id: &str) -> Option<Flag> {
     let mut flag = stored(index, id)?;
-    words::fill(index, dialect(index.format()).rules?, &mut flag);
+    let grammar = dialect(index.format()).rules?;
+    named_users::mark(grammar, &mut flag);
+    words::fill(index, grammar, &mut flag);
     Some(flag)
 }
 
@@ -134,6 +156,23 @@ pub fn blank(index: &Index, name: &str, kind: Kind, value_type: ValueType) -> Re
     Ok(flag)
 }
 
+/// Completes a new flag. Unless it is a boolean, its default is its safe value, so that it can always be stopped.
+pub(crate) fn as_new(index: &Index, mut flag: Flag) -> Result<Flag, Refused> {
+    let grammar = grammar(index)?;
+    if flag.value_type == ValueType::Boolean {
+        return Ok(flag);
+    }
+    if !grammar.abilities.names_variants && flag.variants.iter().any(|variant| !flag.uses(&variant.name)) {
+        let text = "this format stores only the values that users get: give each a rule, or leave it out";
+        return Err(Refused::at("variants", text.to_owned()));
+    }
+    if flag.safe_value.as_deref().is_none_or(|json| json.trim().is_empty()) {
+        let default = flag.otherwise.as_ref().or(flag.variants.first().map(|first| &first.name));
+        flag.safe_value = default.and_then(|variant| values::as_safe_value(grammar, &flag, variant));
+    }
+    Ok(flag)
+}
+
 /// The JSON for [`Change::Put`](crate::edits::Change::Put), which adds the object if `index` lacks it. The switch
 /// and the stop stay as `index` has them. New salts and ids derive from `seed`.
 pub fn write(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused> {
@@ -180,7 +219,8 @@ fn write_rules(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused>
     let old = parse(index, &flag.id, &own, max_derived_bytes(text.len()));
     let old = old.ok_or_else(|| no_rules(&flag.id))?;
     let mut new = check::tidy(flag);
-    resolve_segments(index, grammar, &mut new);
+    resolve::flag(index, grammar, &old, &mut new)?;
+    named_users::guard_new_rules(grammar, &old, &mut new);
     let new = (grammar.restate)(&old, new);
     if existing.is_some() && new.is_unchanged(&old) {
         return Ok(text.into());
@@ -194,28 +234,6 @@ fn write_rules(index: &Index, flag: &Flag, seed: &str) -> Result<Bytes, Refused>
         }
         _ => written.into(),
     })
-}
-
-/// Replaces the plain name of a segment with its id. The check refuses a name that no segment has, or several.
-fn resolve_segments(index: &Index, grammar: &Grammar, flag: &mut Flag) {
-    // Built on demand, because it reads each segment of the document.
-    let ids = LazyCell::new(|| {
-        let mut ids = HashMap::<String, Vec<&str>>::new();
-        for object in index.objects() {
-            if let Some((Kind::Segment, name)) = (grammar.segment)(index, &object.id) {
-                ids.entry(name).or_default().push(&object.id);
-            }
-        }
-        ids
-    });
-    for condition in flag.rules.iter_mut().flat_map(|rule| &mut rule.conditions) {
-        if let Test::Segment { segment, .. } = &mut condition.test
-            && Type::split(segment).is_none()
-            && let Some([id]) = ids.get(segment.as_str()).map(Vec::as_slice)
-        {
-            *segment = (*id).to_owned();
-        }
-    }
 }
 
 fn grammar(index: &Index) -> Result<&'static Grammar, Refused> {

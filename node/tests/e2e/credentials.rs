@@ -108,3 +108,19 @@ fn agent_whose_key_is_refused_serves_its_application_but_no_public_key() {
         [200, 403, 200]
     );
 }
+
+#[test]
+fn keys_and_tokens_are_revoked_by_a_name_that_fits_only_one() {
+    let at = Fixture::empty("names");
+    at.admin.json("env create names/other");
+    for (create, revoke) in [
+        ("key create names/other --label orders", "key revoke names/other orders"),
+        ("operator create named-twice --role reader --project names", "operator revoke named-twice"),
+    ] {
+        let [first, second] = [(); 2].map(|()| at.admin.json(create));
+        at.admin.run(revoke).fails(1, &[id(&first), id(&second)]);
+        at.admin.json(&format!("{} revoke {}", words(create)[0], id(&first)));
+        assert_eq!(id(&at.admin.json(revoke)), id(&second));
+        at.admin.run(revoke).fails(3, &["is named"]);
+    }
+}

@@ -180,9 +180,25 @@ fn condition_on_the_command_line_means_what_it_says() {
     }
     assert!(create("g", "email ends @shop.com").stderr.contains("`ends`"));
     assert_eq!(create("g", "country=Germany").stderr.matches("such as DE").count(), 1);
-    assert!(create("h", "plan!='free'").stderr.contains("keeps the quotes"));
+    assert!(create("h", "plan!='free'").stderr.contains("the quotes would be a part of the value"));
     assert!(create("i", "plan!=free&country=DE").stderr.contains("its own --when"));
     assert!(!create("j", "team=R&D,O'Neill").stderr.contains("--when"));
+}
+
+#[test]
+fn first_version_cannot_exclude_users_by_ids_that_are_numbers() {
+    let at = crate::support::Fixture::empty("flags-numbers");
+    let publish = |ids: Value, options: &str| {
+        let mut offer = flag("on");
+        offer["targeting"] = json!({"if": [{"in": [{"var": "targetingKey"}, ids]}, "off", "on"]});
+        at.admin.with_file(
+            &format!("publish ENV FILE --format flagd --dry-run {options}"),
+            &json!({"flags": {"offer": offer}}),
+        )
+    };
+    publish(json!([1001]), "").fails(5, &["write the ids in quotes", "--accept"]);
+    publish(json!([1001]), "--accept fault").ok();
+    publish(json!(["1001"]), "").ok();
 }
 
 #[test]

@@ -3,7 +3,6 @@
 A real SDK of each format answers for 1,000 users after each step.
 """
 
-import json
 import math
 import re
 import shlex
@@ -27,20 +26,6 @@ def user(document_format, number, group):
     }[document_format]
 
 
-def exclude_blocked(matrix, environment, document_format):
-    """Puts a rule that gives off before the staff's rule."""
-    saved = json.loads(matrix.node.meridian("flag", "get", environment, "checkout"))
-    flag = next(value for key, value in saved.items() if key.endswith("/checkout"))
-    if document_format == "flagd":
-        flag["targeting"]["if"][:0] = [{"ends_with": [{"var": "email"}, "@blocked.test"]}, "off"]
-    else:
-        rule = json.loads(json.dumps(flag["rules"][0]).replace("@staff", "@blocked"))
-        flag["rules"].insert(0, rule | {"id": "blocked", "name": "blocked", "passPercentage": 0})
-    file = matrix.directory / f"launch-{document_format}.json"
-    file.write_text(json.dumps(saved))
-    matrix.node.meridian("flag", "set", environment, str(file))
-
-
 def launch(client, matrix):
     document_format, meridian = client.format, matrix.node.meridian
     staging, live = (
@@ -59,7 +44,7 @@ def launch(client, matrix):
 
     meridian("flag", "create", staging.name, "checkout", "--format", document_format, "--when", "email ends_with @staff.test")
     if can_exclude:
-        exclude_blocked(matrix, staging.name, document_format)
+        meridian("flag", "rule", "add", staging.name, "checkout", "--when", "email ends_with @blocked.test", "--value", "off")
     check(who_has(staging) == staff, "the new flag is not on for just the staff")
     meridian("flag", "ramp", staging.name, "checkout", "100", "--everyone-else")
 

@@ -25,6 +25,7 @@ CHECKS = [
     "agreement",
     "stops",
     "launch",
+    "edits",
     "words",
     "equivalence",
     "targets",

@@ -4,6 +4,7 @@ A quirk excuses no answer. It rewrites a copy of the project, so that the refere
 answer is still compared. Its docstring is its sentence in the manual.
 """
 
+import json
 import struct
 
 
@@ -39,13 +40,23 @@ def float32(number):
     return struct.unpack("f", struct.pack("f", number))[0]
 
 
+def first_bucket(seed):
+    return float32(float32(abs(murmur3(seed.encode()))) / 2**31 * 100)
+
+
 def first_fractional(project):
     """It has the first algorithm of `fractional`, so a split has the right percentages but other users."""
+    # What the common seed of a command's split begins with.
+    prefix = "xx" if first_bucket("d") < 50 else ""
     for name, flag in project.document["flags"].items():
         for rule in objects(flag.get("targeting")):
-            # This version of the provider knows only variants with weights, after an optional seed. A seed is not modelled.
-            if not (parts := rule.get("fractional")) or not isinstance(parts[0], list):
+            if not (parts := rule.get("fractional")):
                 continue
+            has_common_seed = '"substr"' in json.dumps(parts[0])
+            # Other seeds are not modelled.
+            if not has_common_seed and not isinstance(parts[0], list):
+                continue
+            parts = parts[has_common_seed:]
             total = sum(weight for _, weight in parts)
             bound = 0
             del rule["fractional"]
@@ -54,7 +65,9 @@ def first_fractional(project):
                 bound = float32(bound + float32(weight * 100 / total))
                 rule["if"] += [{"<": [{"var": f"bucket-{name}"}, bound]}, variant]
             for user in project.users:
-                user[f"bucket-{name}"] = float32(float32(abs(murmur3((name + user["targetingKey"]).encode()))) / 2**31 * 100)
+                key = user["targetingKey"]
+                seed = prefix + (key + name).ljust(120, ".")[:120] if has_common_seed else name + key
+                user[f"bucket-{name}"] = first_bucket(seed)
 
 
 def no_inclusive_versions(project):

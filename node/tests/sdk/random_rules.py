@@ -68,7 +68,9 @@ class Generator:
         return rule
 
     def conditions(self, least, nests=True):
-        return [self.condition(nests) for _ in range(self.dice.randint(least, 2 * least))]
+        """Two conditions on one attribute may contradict each other, which a node refuses."""
+        drawn = [self.condition(nests) for _ in range(self.dice.randint(least, 2 * least))]
+        return list({it.get("attribute") or it["segment"]: it for it in drawn}.values())
 
     def condition(self, nests):
         dice = self.dice

@@ -6,6 +6,7 @@ import re
 
 WORD = r'"(?:[^"\\]|\\.)*"|[^\s,"]+'
 CODE_DEFAULT = "the default in the code"
+EXACT = " (in exactly this case)"
 ORDERS = {"below": operator.lt, "at most": operator.le, "above": operator.gt, "at least": operator.ge}
 
 
@@ -85,6 +86,7 @@ class Reader:
     def rule(self, sentence):
         """Whether the rule is for a user, its shares with their values, and whether the other users go on."""
         sentence = sentence.removesuffix(" No user gets this far.").removesuffix(".")
+        sentence = re.sub(r" \(by \S+\)$", "", sentence)
         clauses, result = re.fullmatch(
             r"(?:If (.*?), )?((?:the user|Everybody) (?:gets |is in the segment).*|[\d.]+ % get .*)", sentence
         ).groups()
@@ -100,10 +102,12 @@ class Reader:
     def clause(self, clause):
         if member := re.fullmatch(r"the user is (not )?in segment (\S+)", clause):
             return lambda user: any(holds(user) for holds in self.segments[member[2]]) != bool(member[1])
+        is_exact = clause.endswith(EXACT)
+        clause = clause.removesuffix(EXACT)
         verbs = "|".join(sorted([*self.verbs, *NEGATIONS], key=len, reverse=True))
         attribute, verb, values, if_missing = re.fullmatch(rf"(\S+) ({verbs})(?: |$)(.*?)( ?\(or missing\))?", clause).groups()
         is_negated, verb = verb in NEGATIONS, NEGATIONS.get(verb, verb)
-        fold = str.lower if self.ignores_case and verb in ABOUT_TEXTS else lambda value: value
+        fold = str.lower if self.ignores_case and verb in ABOUT_TEXTS and not is_exact else lambda value: value
         values = [fold(unquoted(word)) for word in re.findall(WORD, values) if word != "or"] or [None]
 
         def holds(user):

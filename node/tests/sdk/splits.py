@@ -1,13 +1,24 @@
-"""A node's OFREP gives each user the variant and the reason that flagd's providers compute from the file."""
+"""A node's OFREP gives each user the variant that flagd's providers compute.
+
+For a split that a command has made, all of them agree. For one from a file, that depends on `fractionalHash`.
+"""
 
 import json
+import math
+import random
+import uuid
 from dataclasses import replace
 
-from driver import Answer, Source
+from driver import Answer, Flag, Source
 from equivalence import check_equal, evaluating, varies
 from harness import check
 from projects import Project
 from samples import flagd_flags
+from testbed import Environment
+
+IDS = 10_000
+# The last two differ only in a name that is longer than the seed.
+SHARES = {"tenth": 10, "half": 50, "other-half": 50, "größe": 50, "a" + "-long" * 30: 50, "b" + "-long" * 30: 50}
 
 
 def flags():
@@ -54,6 +65,56 @@ def compare(matrix, fractional_hash):
     matrix.each(clients, compare_client)
 
 
+def ids():
+    dice = random.Random(1)
+    forms = [
+        lambda number: str(number),
+        lambda number: f"user-{number}",
+        lambda _: str(uuid.UUID(int=dice.getrandbits(128))),
+        lambda number: f"first.last+{number}@mail.shop.example",
+    ]
+    return [forms[number % len(forms)](number) for number in range(IDS)]
+
+
+def is_near(count, total, share):
+    return abs(count - total * share) <= 4 * math.sqrt(total * share * (1 - share))
+
+
+def compare_commands(matrix):
+    clients = [it for it in matrix.clients if it.kind == "flagd"]
+    if not clients:
+        return
+    environment = Environment(matrix.node, "demo/common-seed", "flagd")
+    create = ["flag", "create", environment.name]
+    for name, share in SHARES.items():
+        matrix.node.meridian(*create, name, "--format", "flagd", "--share", str(share))
+    matrix.node.meridian(*create, "by-company", "--share", "99", "--by", "company")
+    users = [{"targetingKey": it} for it in ids()]
+    ours = {name: set() for name in [*SHARES, "by-company"]}
+    for number, context in enumerate(users):
+        for flag in environment.ask(context)["flags"]:
+            ours[flag["key"]] |= {number} if flag["value"] else set()
+    check(not ours["by-company"], "users without a company do not get the default")
+    for name, share in SHARES.items():
+        check(is_near(len(ours[name]), IDS, share / 100), f"{len(ours[name])} of {IDS} users get {name}")
+        both = ours[name] & ours["half"]
+        check(name == "half" or is_near(len(both), IDS, share / 200), f"{name} and half select {len(both)} common users")
+
+    def compare_client(client):
+        with matrix.start(client, environment.source(client)) as sdk:
+            answers = sdk.evaluate([Flag("boolean", name) for name in ours], users)
+        for (name, expected), of_flag in zip(ours.items(), answers, strict=True):
+            found = {number for number, answer in enumerate(of_flag) if answer.value}
+            # A provider with the first algorithm has only the right percentage.
+            is_right = is_near(len(found), IDS, SHARES.get(name, 0) / 100) if client.quirks else found == expected
+            check(is_right, f"{name}: {len(found)} users get it, and {len(found ^ expected)} differ from the node")
+            if client.quirks and name in ("tenth", "half"):
+                print(f"{client.name} differs for {len(found ^ expected)} of {IDS} ids at {SHARES[name]} %")
+
+    matrix.each(clients, compare_client)
+
+
 def run(matrix):
+    compare_commands(matrix)
     compare(matrix, "text")
     compare(matrix, "cbor")

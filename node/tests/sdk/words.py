@@ -63,8 +63,5 @@ def differences_from_words(project):
 def run(matrix):
     for document_format in matrix.formats:
         for project in random_projects(document_format, matrix.seeds[0], FLAGS, USERS):
-            if document_format == "flagd":
-                # Without a hash, a trial cannot tell the result of a split.
-                project.document["metadata"] = {"fractionalHash": "text"}
             difference = next(differences_from_words(project), None)
             check(not difference, f"{project.name}: {json.dumps(difference)}")

@@ -91,7 +91,7 @@ pub struct Edit {
     #[prost(bool, tag = "7")]
     pub resume: bool,
     /// JSON. Absent: only the switch changes.
-    #[prost(oneof = "edit::Content", tags = "2, 3, 4")]
+    #[prost(oneof = "edit::Content", tags = "2, 3, 4, 8")]
     pub content: ::core::option::Option<edit::Content>,
 }
 /// Nested message and enum types in `Edit`.
@@ -109,6 +109,10 @@ pub mod edit {
         /// The whole object.
         #[prost(bytes, tag = "4")]
         Text(::prost::bytes::Bytes),
+        /// Revision 5. One of the daily edits, which the leader makes on the newest rules: `{"allow": {"users": \["u-17"\]}}`.
+        /// The manual's page on the HTTP API lists them.
+        #[prost(bytes, tag = "8")]
+        Adjust(::prost::bytes::Bytes),
     }
 }
 /// Serves an earlier document in all regions.

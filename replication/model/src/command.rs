@@ -322,6 +322,9 @@ impl Mutation {
             | Self::ListFirstTokens { .. }
             | Self::CreateOperator { is_extendable: true, .. }
             | Self::RotateOperator { moves_end: true, .. } => CREDENTIALS_STATE_VERSION,
+            Self::Amend { amendment: Amendment::Enqueue(change), .. } => {
+                change.objects.iter().map(|object| object.change.state_version()).fold(4, u32::max)
+            }
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.stops_now => 7,
             Self::CreateKey { no_history: true, .. } => NO_HISTORY_STATE_VERSION,
             Self::Amend { amendment: Amendment::SetKeptReleases(_), .. } => HISTORY_STATE_VERSION,

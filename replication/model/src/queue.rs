@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use meridian_proto::documents::Id;
+use meridian_proto::formats::{PENDING_STATE_VERSION, PINS_STATE_VERSION};
 
 use crate::ids::{Digest, KeyHash, RequestId, Version};
 use crate::rollout::Overrides;
@@ -77,13 +78,23 @@ pub enum EditKind {
     Rules = 0,
     Create = 1,
     Text = 2,
+    /// Only state version 9 can queue it.
+    Adjust = 3,
 }
 
 impl EditKind {
-    pub const ALL: [Self; 3] = [Self::Rules, Self::Create, Self::Text];
+    pub const ALL: [Self; 4] = [Self::Rules, Self::Create, Self::Text, Self::Adjust];
 }
 
 impl ObjectChange {
+    /// The state version that a queue needs for it.
+    pub fn state_version(&self) -> u32 {
+        match self {
+            Self::Edit(Edit { kind: EditKind::Adjust, .. }) => PENDING_STATE_VERSION,
+            _ => PINS_STATE_VERSION,
+        }
+    }
+
     /// Whether it changes nothing but the switch.
     pub fn is_switch(&self) -> bool {
         matches!(self, Self::Switch(_) | Self::Stop(_) | Self::Resume)

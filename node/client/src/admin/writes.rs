@@ -1,7 +1,7 @@
 //! The write of `meridian.admin.v2`, with its options.
 
 use meridian_proto::admin_v2::write_request::What;
-use meridian_proto::admin_v2::{Mode, WriteRequest, WriteResponse};
+use meridian_proto::admin_v2::{Edit, Mode, WriteRequest, WriteResponse, edit};
 use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use prost::Message as _;
 use tonic::codec::CompressionEncoding;
@@ -33,7 +33,12 @@ impl Client {
     /// ```
     pub fn write(&self, mut message: WriteRequest) -> Answer<'_, WriteResponse> {
         Box::pin(async move {
-            let needs = if matches!(message.what, Some(What::Reconciliation(_))) { 5 } else { NEEDS };
+            let adjusts = |edit: &Edit| matches!(edit.content, Some(edit::Content::Adjust(_)));
+            let needs = match &message.what {
+                Some(What::Reconciliation(_)) => 5,
+                Some(What::Objects(objects)) if objects.edits.iter().any(adjusts) => 5,
+                _ => NEEDS,
+            };
             message.needs = message.needs.max(needs);
             let id = request_id(&mut message.request_id);
             let is_dry_run = is_dry_run(&message);

@@ -63,6 +63,11 @@ pub(super) async fn check(
     Ok(findings)
 }
 
+/// The findings about a first version with these warnings.
+pub(super) fn check_first(attempt: &Attempt<'_>, warnings: &[Finding]) -> Vec<Finding> {
+    rules(attempt, true).check_first(warnings)
+}
+
 /// The findings about a rollback. It skips the checks of objects, because operators roll back in incidents.
 pub(super) async fn check_rollback(
     attempt: &Attempt<'_>,

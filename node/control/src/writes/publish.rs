@@ -12,7 +12,7 @@ use meridian_replication::Committed;
 
 use super::attempt::{Attempt, Prepared};
 use super::changes::describe_document;
-use super::checks::{Candidate, base, check, refuse_unaccepted};
+use super::checks::{Candidate, base, check, check_first, refuse_unaccepted};
 use super::error::and_more;
 use super::faults::Written;
 use super::log::{Log, gap_before};
@@ -82,6 +82,8 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         // The comparison comes first, because it derives the new index from the old one, which is much faster.
         if let Some(old) = base(attempt) {
             warnings = check(attempt, old, candidate).await?;
+        } else if valid.has_faults && attempt.directory.head(at) == 0 {
+            warnings = check_first(attempt, &valid.warnings);
         }
         must_be_stoppable(attempt, &document).await?;
         if valid.has_stop_records {

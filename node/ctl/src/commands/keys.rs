@@ -18,12 +18,13 @@ use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 use uuid::Uuid;
 
+use super::by_name::{self, WhichKey};
 use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{Retry, Validity, or_empty, overlap, rotated_lifetime, secret};
 use crate::input;
-use crate::names::{EnvironmentName, Name};
+use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::table::Column;
 use crate::text::{age, clean, millis, now_ms, until};
@@ -88,10 +89,10 @@ pub enum KeyCommand {
         environment: Option<EnvironmentName>,
     },
     /// Revoke a key: nodes refuse it and close its streams
-    #[command(after_help = examples!("meridian key revoke 9f86d081884c7d65"))]
+    #[command(after_help = examples!("meridian key revoke shop/live orders", "meridian key revoke 9f86d081884c7d65"))]
     Revoke {
-        /// The key's id, from `key list`
-        id: Name,
+        #[command(flatten)]
+        key: WhichKey,
         #[command(flatten)]
         retry: Retry,
     },
@@ -102,8 +103,8 @@ pub enum KeyCommand {
     ))]
     #[command(mut_arg("expires", rotated_lifetime))]
     Rotate {
-        /// The old key's id, from `key list`
-        id: Name,
+        #[command(flatten)]
+        key: WhichKey,
         /// How long the old key stays valid, at most 90d. Deploy the new one within this time
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = overlap)]
         overlap: Duration,
@@ -278,28 +279,28 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             let keys = keys.collect();
             output.show(&listed(last_use::add(client, output, keys, |it: &ListedKey| &it.key.id).await))
         }
-        KeyCommand::Revoke { id, retry } => {
-            let request = RevokeKeyRequest { id: id.to_string(), request_id: retry.id() };
+        KeyCommand::Revoke { key, retry } => {
+            let id = by_name::key(client, key).await?;
+            let request = RevokeKeyRequest { id, request_id: retry.id() };
             output.show(&revoked(client.revoke_key(request).await?))
         }
-        KeyCommand::Rotate { id, overlap, validity, import } => {
+        KeyCommand::Rotate { key, overlap, validity, import } => {
+            let id = by_name::key(client, key).await?;
             // Only the prefix depends on it, so a failure must not prevent the rotation.
             let kinds = client.key_kinds(ListKeysRequest::default()).await.unwrap_or_default();
-            let is_public = kinds.get(&id.to_string()) == Some(&KeyKind::Public);
+            let is_public = kinds.get(&id) == Some(&KeyKind::Public);
             let keys = if is_public {
                 client.keys_with_targets(ListKeysRequest::default()).await.ok()
             } else {
                 None
             };
-            let secret = import.secret(
-                match keys.into_iter().flatten().find(|(key, _)| key.id == id.to_string()) {
-                    Some((key, _)) => public_kind(client, key.project, key.environment).await,
-                    None if is_public => Kind::PublicKey,
-                    None => Kind::SdkKey,
-                },
-            )?;
+            let secret = import.secret(match keys.into_iter().flatten().find(|(key, _)| key.id == id) {
+                Some((key, _)) => public_kind(client, key.project, key.environment).await,
+                None if is_public => Kind::PublicKey,
+                None => Kind::SdkKey,
+            })?;
             let request = RotateKeyRequest {
-                id: id.to_string(),
+                id: id.clone(),
                 secret: secret.expose().to_owned(),
                 overlap_ms: millis(overlap),
                 valid_for_ms: validity.valid_for_ms(),

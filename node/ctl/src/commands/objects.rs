@@ -1,6 +1,8 @@
 //! `meridian object`, also called `meridian flag`.
 
+mod adjust;
 mod change;
+mod conditions;
 mod copy;
 mod create;
 mod file;
@@ -17,6 +19,7 @@ use meridian_client::proto::admin::ObjectChange;
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::{Edit, Objects};
 
+pub(crate) use self::create::{SegmentCommand, segment};
 use super::rollout::status::last_rollout;
 use crate::exit::examples;
 use crate::flags::or_empty;
@@ -52,9 +55,39 @@ pub enum ObjectCommand {
     /// Show what one user gets from a flag, and by which rule
     #[command(after_help = examples!("meridian flag try shop/live checkout id=u-17 country=DE"))]
     Try(try_user::Try),
-    /// Add a flag that is on for some users, or still off for all
-    #[command(after_help = examples!("meridian flag create shop/staging checkout --when country=DE --share 10"))]
+    /// Add a flag that is on or off, or that has values
+    #[command(after_help = examples!(
+        "meridian flag create shop/staging checkout --when country=DE --share 10",
+        "meridian flag create shop/live invoices --share 30 --by company",
+        "meridian flag create shop/live limit --value 100",
+        "meridian flag create shop/live bank --variants old=acme,new=fast"
+    ))]
     Create(create::Create),
+    /// Give a flag to these users, whatever its other rules say
+    #[command(after_help = examples!(
+        "meridian flag allow shop/live checkout u-17 u-18",
+        "meridian flag allow shop/live checkout --from testers.txt --remove"
+    ))]
+    #[command(mut_arg("value", |value| value.conflicts_with("remove")))]
+    Allow {
+        #[command(flatten)]
+        users: adjust::Users,
+        #[command(flatten)]
+        gives: adjust::Gives,
+    },
+    /// Keep these users out of a flag, whatever its other rules say. They get off, or the flag's safe value
+    #[command(after_help = examples!("meridian flag deny shop/live checkout u-19"))]
+    Deny(adjust::Users),
+    /// Set the value of all users that no rule selects. What a stop gives changes only with --safe-value
+    #[command(after_help = examples!(
+        "meridian flag value shop/live limit 200",
+        "meridian flag value shop/live limits 30 --field mb",
+        "meridian flag value shop/live limit --safe-value 50"
+    ))]
+    Value(adjust::SetValue),
+    /// List, add and remove the rules of a flag or segment
+    #[command(subcommand)]
+    Rule(adjust::RuleCommand),
     /// Set the percentage of users that get a flag, or raise it step by step while a check passes
     ///
     /// With --run, the command exits with 13 if it has stopped the flag or someone else has changed it. --wait-for then
@@ -175,7 +208,11 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
     let (Named { environment, ids, terms }, change) = match command {
         ObjectCommand::List(list) => return list::run(client, list, output).await,
         ObjectCommand::Try(asked) => return try_user::run(client, asked, output).await,
-        ObjectCommand::Create(create) => return create::run(client, create, output).await,
+        ObjectCommand::Create(create) => return create::flag(client, create, output).await,
+        ObjectCommand::Allow { users, gives } => return adjust::allow(client, users, gives, output).await,
+        ObjectCommand::Deny(users) => return adjust::deny(client, users, output).await,
+        ObjectCommand::Value(asked) => return adjust::value(client, asked, output).await,
+        ObjectCommand::Rule(command) => return adjust::rule(client, command, output).await,
         ObjectCommand::Ramp(asked) => return Box::pin(ramp::run(client, asked, output)).await,
         ObjectCommand::Copy(copy) => return copy::run(client, copy, output).await,
         ObjectCommand::Get(get) => return questions::get(client, get, output).await,

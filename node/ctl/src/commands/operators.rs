@@ -12,6 +12,7 @@ use meridian_client::proto::admin_v2::{DescribedOperator, IssueTokenRequest};
 use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 
+use super::by_name;
 use super::keys::new_secret;
 use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
@@ -69,10 +70,11 @@ pub enum OperatorCommand {
         project: Option<Name>,
     },
     /// Revoke a token
-    #[command(after_help = examples!("meridian operator revoke 9f86d081884c7d65"))]
+    #[command(after_help = examples!("meridian operator revoke ci", "meridian operator revoke 9f86d081884c7d65"))]
     Revoke {
-        /// The token's id, from `operator list`
-        id: Name,
+        /// The token's name or id, from `operator list`
+        #[arg(value_name = "NAME|ID")]
+        id: String,
         #[command(flatten)]
         retry: Retry,
     },
@@ -83,8 +85,9 @@ pub enum OperatorCommand {
     ))]
     #[command(mut_arg("expires", rotated_lifetime))]
     Rotate {
-        /// The old token's id, from `operator list` [default: the current token]
-        id: Option<Name>,
+        /// The old token's name or id, from `operator list` [default: the current token]
+        #[arg(value_name = "NAME|ID")]
+        id: Option<String>,
         /// How long the old token stays valid, at most 90d
         #[arg(long, value_name = "TIME", default_value = "1h", value_parser = overlap)]
         overlap: Duration,
@@ -151,13 +154,18 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
             output.show(&listed(rows))
         }
         OperatorCommand::Revoke { id, retry } => {
-            let request = RevokeOperatorRequest { id: id.to_string(), request_id: retry.id() };
+            let request =
+                RevokeOperatorRequest { id: by_name::token(client, &id).await?, request_id: retry.id() };
             output.show(&revoked(client.revoke_operator(request).await?))
         }
         OperatorCommand::Rotate { id, overlap, validity } => {
+            let id = match id {
+                Some(name) => by_name::token(client, &name).await?,
+                None => String::new(),
+            };
             let token = new_secret(Kind::OperatorToken)?;
             let request = RotateOperatorRequest {
-                id: or_empty(id),
+                id,
                 token: token.expose().to_owned(),
                 overlap_ms: millis(overlap),
                 valid_for_ms: validity.valid_for_ms(),

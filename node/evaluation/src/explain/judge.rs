@@ -14,9 +14,6 @@ pub(crate) const MAX_PATTERNS: usize = 64;
 pub(crate) const MAX_PATTERN_BYTES: usize = 2 << 10;
 
 pub(crate) trait Judge {
-    /// The format's name for the id of a user.
-    fn id_attribute(&self) -> &'static str;
-
     /// Adds a verdict for each rule that the user reaches.
     fn judge(
         &self,
@@ -84,10 +81,6 @@ impl From<Unreadable> for Unknown {
 
 /// Cannot tell for any user.
 impl Judge for Unknown {
-    fn id_attribute(&self) -> &'static str {
-        "id"
-    }
-
     fn judge(
         &self,
         _: &User,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use meridian_flags::rule_model::vocabulary::{ID, Vocabulary};
 use serde_json::Value;
 
 use super::judge::short;
@@ -40,6 +41,13 @@ impl Attributes {
         };
     }
 
+    /// A form needs the field for the user's id too if a rule reads an attribute that is called `id`.
+    pub(super) fn tell_ids_apart(&mut self, vocabulary: &Vocabulary) {
+        if self.kinds.contains_key(ID) {
+            self.add(vocabulary.user_id, Some(Kind::Id));
+        }
+    }
+
     /// A form asks only for the first spelling.
     pub(crate) fn add_spellings(&mut self, spellings: &[String], kind: Option<Kind>) {
         let Some((usual, others)) = spellings.split_first() else { return };
@@ -60,32 +68,45 @@ impl Attributes {
 }
 
 impl User {
-    pub(super) fn new(given: &Context, id_attribute: &str, read: &Attributes) -> Result<Self, ExplainError> {
+    pub(super) fn new(
+        given: &Context,
+        vocabulary: &Vocabulary,
+        read: &Attributes,
+    ) -> Result<Self, ExplainError> {
         if given.len() > MAX_ATTRIBUTES {
             return Err(ExplainError::User(format!("give at most {MAX_ATTRIBUTES} attributes")));
         }
         let mut user = Self { values: Context::new(), unread: Vec::new() };
-        for (name, value) in given.iter().filter(|(_, value)| !value.is_null() && *value != "") {
+        let is_given = |name: &str| given.get(name).is_some_and(|value| !value.is_null() && *value != "");
+        for (name, value) in given.iter().filter(|(name, _)| is_given(name)) {
             let value_bytes = value.as_str().map_or_else(|| value.to_string().len(), str::len);
             if name.len() + value_bytes > MAX_ATTRIBUTE_BYTES {
                 let name = short(name);
                 return Err(ExplainError::User(format!("shorten {name} to {MAX_ATTRIBUTE_BYTES} bytes")));
             }
+            let name = match vocabulary.attribute(name) {
+                // Beside the format's own name for the id, `id` is an ordinary attribute.
+                _ if name == ID && is_given(vocabulary.user_id) => name,
+                Ok(resolved) => resolved,
+                Err(_) if read.kinds.contains_key(name) => name,
+                Err(why) => return Err(ExplainError::User(why)),
+            };
             let is_part_read = || {
                 let parts = format!("{name}.");
                 value.is_object() && read.kinds.keys().any(|read| read.starts_with(&parts))
             };
             let kind = read.kinds.get(name).or_else(|| read.kinds.get(read.usual_names.get(name)?)).copied();
-            let is_id = name == "id" || name == id_attribute;
-            if kind.is_none() && !is_id && !read.sources.contains(&**name) && !is_part_read() {
-                user.unread.push(name.clone());
+            let is_id = name == vocabulary.user_id;
+            if kind.is_none() && !is_id && !read.sources.contains(name) && !is_part_read() {
+                user.unread.push(name.to_owned());
             }
-            user.values.insert(name.clone(), typed(value, kind.unwrap_or(Some(Kind::Text))));
-        }
-        // All SDKs take the id as a text.
-        if let Some(id) = user.values.get(id_attribute).or(user.values.get("id")) {
-            let id = id.as_str().map_or_else(|| id.to_string(), str::to_owned);
-            user.values.insert(id_attribute.to_owned(), id.into());
+            // All SDKs take the id as a text.
+            let value = if is_id && !value.is_string() {
+                value.to_string().into()
+            } else {
+                typed(value, kind.unwrap_or(Some(Kind::Text)))
+            };
+            user.values.insert(name.to_owned(), value);
         }
         Ok(user)
     }
@@ -110,7 +131,9 @@ impl User {
 fn typed(value: &Value, kind: Option<Kind>) -> Value {
     let read = match (value, kind) {
         (Value::String(text), Some(Kind::Number | Kind::Time)) => text.trim().parse().ok().map(Value::Number),
-        (Value::String(text), Some(Kind::Boolean) | None) => text.trim().parse().ok().map(Value::Bool),
+        (Value::String(text), Some(Kind::Boolean) | None) => {
+            text.trim().to_ascii_lowercase().parse().ok().map(Value::Bool)
+        }
         (Value::String(text), Some(Kind::List)) => Some(text.split(',').map(str::trim).collect()),
         _ => None,
     };

@@ -129,10 +129,6 @@ pub(super) struct Tried<'a> {
 }
 
 impl Judge for Chain {
-    fn id_attribute(&self) -> &'static str {
-        TARGETING_KEY
-    }
-
     fn judge(
         &self,
         user: &User,

@@ -120,10 +120,6 @@ impl Subject {
 }
 
 impl Judge for Subject {
-    fn id_attribute(&self) -> &'static str {
-        USER_ID
-    }
-
     fn judge(
         &self,
         given: &Given,

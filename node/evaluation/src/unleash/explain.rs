@@ -109,10 +109,6 @@ impl Family {
 }
 
 impl Judge for Family {
-    fn id_attribute(&self) -> &'static str {
-        USER_ID
-    }
-
     fn judge(
         &self,
         user: &User,

@@ -80,6 +80,14 @@ impl Rules {
         Checked { findings: findings.into_iter().map(|finding| self.judge(finding)).collect(), removed }
     }
 
+    /// A first version may have faults, because it imports what a vendor serves. But this one lets excluded users in
+    /// without any error in an SDK.
+    pub fn check_first(&self, warnings: &[Finding]) -> Vec<Finding> {
+        let faults =
+            warnings.iter().filter(|it| it.rule == rule::FLAGD_NUMBER_AS_ID && self.maker == Maker::File);
+        faults.map(|fault| self.judge(as_fault(fault))).collect()
+    }
+
     /// Gives a finding its severity.
     pub fn judge(&self, finding: Finding) -> Finding {
         let always_refuses = match finding.rule {

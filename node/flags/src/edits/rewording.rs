@@ -12,7 +12,7 @@ use crate::json::text::Layout;
 use crate::objects::switch::Position;
 use crate::objects::{Id, Index, ObjectError, Type};
 use crate::rule_model::{Flag, Kind};
-use crate::rules::{self, Problem, Refused};
+use crate::rules::{self, Adjustment, Problem, Refused};
 use crate::stops;
 
 #[derive(Clone, Debug)]
@@ -45,7 +45,14 @@ impl Rewording {
                 let blank =
                     rules::blank(documents[0], &new, kind, value_type).map_err(|it| refusal(name, it))?;
                 let flag = overlay(&blank, &edit.json).map_err(malformed)?;
-                return Ok((blank.id.as_str().into(), change(Content::Rules(flag))));
+                let flag = rules::as_new(documents[0], flag).map_err(|it| refusal(name, it))?;
+                return Ok((blank.id.as_str().into(), change(Content::Rules(Box::new(flag)))));
+            }
+            EditKind::Adjust => {
+                let adjustment: Adjustment = serde_json::from_slice(&edit.json).map_err(malformed)?;
+                let id = rules::find(documents[0], name)?;
+                let flag = adjustment.apply(documents[0], &id).map_err(|it| refusal(&id, it))?;
+                return Ok((id, change(Content::Rules(Box::new(flag)))));
             }
         };
         Ok((change.resolve(name, documents)?, change))
@@ -121,7 +128,7 @@ pub(super) fn with_new_segments(
 }
 
 /// A new flag with the members that the operator has given.
-fn overlay(blank: &Flag, given: &[u8]) -> serde_json::Result<Box<Flag>> {
+fn overlay(blank: &Flag, given: &[u8]) -> serde_json::Result<Flag> {
     let mut flag: Map<String, Value> = serde_json::from_value(serde_json::to_value(blank)?)?;
     flag.extend(serde_json::from_slice::<Map<String, Value>>(given)?);
     serde_json::from_value(flag.into())

@@ -8,6 +8,7 @@ use serde::{Serialize, Serializer};
 pub(crate) use super::types::{OFF, ON};
 use meridian_model::ids::Digest;
 
+use super::vocabulary::Vocabulary;
 use super::{Condition, Flag, Kind, Operator, Rule, Takes, Test, ValueType};
 use crate::json::path::Quoted;
 use crate::json::text::{Layout, canonical, quoted};
@@ -19,6 +20,7 @@ pub(crate) const MAX_VALUE_BYTES: usize = 40;
 
 pub(crate) struct Grammar {
     pub(crate) abilities: Abilities,
+    pub(crate) vocabulary: Vocabulary,
     /// Takes any JSON object. `None` if it has no rules.
     pub(crate) read: fn(&Source<'_>) -> Option<Flag>,
     /// The id of a new object with this name.
@@ -43,6 +45,8 @@ pub(crate) struct Grammar {
     pub(crate) restate: fn(&Flag, Flag) -> Flag,
     /// Whether a segment cannot be stored without a condition.
     pub(crate) segment_needs_condition: bool,
+    /// Whether a list of texts matches in any case, unless its condition says otherwise.
+    pub(crate) ignores_case: bool,
 }
 
 pub(crate) type Renumbering<'a> = dyn Fn(&str) -> Id + 'a;
@@ -179,8 +183,7 @@ impl Pair<'_> {
 
     /// The stored JSON of a condition on this attribute. A change keeps its other members.
     pub(crate) fn similar(&self, name: &str) -> Option<&str> {
-        let is_similar =
-            |old: &&Condition| matches!(&old.test, Test::Attribute { attribute, .. } if attribute == name);
+        let is_similar = |old: &&Condition| old.test.attribute_name() == Some(name);
         self.old?.conditions.iter().find(is_similar).map(|old| &*old.source)
     }
 }

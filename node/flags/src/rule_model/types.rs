@@ -125,8 +125,11 @@ pub struct Rule {
     pub also: Vec<Part>,
     /// The format's JSON, which stands instead of `share`, `gives` and `also`.
     pub custom: Option<String>,
-    /// Derived: what selects the share, unless that is the user's id.
+    /// What selects the share, unless that is the user's id. Only a new rule can choose, because a change would move users.
     pub by: Option<String>,
+    /// Derived: whether it gives one variant to a list of ids.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_list: bool,
     /// Derived: the percent of an experiment's users that are in the group of this rule.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub group_share: Option<f64>,
@@ -157,6 +160,9 @@ pub struct Condition {
     /// Derived.
     #[serde(default)]
     pub sentence: String,
+    /// Derived: whether it only keeps out users that the whole flag excludes, or that lack the id of the percentage.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_guard: bool,
     /// Derived: the stored JSON.
     #[serde(skip)]
     pub source: String,
@@ -234,6 +240,14 @@ impl Flag {
         self.rules.iter().any(|rule| rule.custom.is_some() || rule.conditions.iter().any(is_custom))
     }
 
+    /// Whether a rule, the default or a stop gives this variant. A custom rule may give any.
+    pub(crate) fn uses(&self, variant: &str) -> bool {
+        let gives =
+            |rule: &Rule| rule.custom.is_some() || rule.parts().iter().any(|part| part.gives == variant);
+        [self.otherwise.as_deref(), self.facts.while_inactive.as_deref()].contains(&Some(variant))
+            || self.rules.iter().any(gives)
+    }
+
     /// One that is on or off, and off for the users that no rule selects.
     pub(crate) fn boolean(kind: Kind, name: &str) -> Self {
         let variant = |name: &str, value: bool| Variant { name: name.to_owned(), value: value.to_string() };
@@ -249,7 +263,8 @@ impl Flag {
 
     pub(crate) fn is_unchanged(&self, old: &Self) -> bool {
         let is_same = |(new, old): (&Rule, &Rule)| {
-            new.id == old.id && new.has_conditions_of(old) && new.has_result_of(old)
+            let keeps_unit = new.by.is_none() || new.by == old.by;
+            new.id == old.id && new.has_conditions_of(old) && new.has_result_of(old) && keeps_unit
         };
         (&self.description, &self.targets, &self.otherwise)
             == (&old.description, &old.targets, &old.otherwise)
@@ -269,6 +284,7 @@ impl Default for Rule {
             also: Vec::new(),
             custom: None,
             by: None,
+            is_list: false,
             group_share: None,
             sentence: String::new(),
             source: String::new(),
@@ -292,6 +308,11 @@ impl Rule {
         ((100.0 - taken) * 1e6).round() / 1e6 + 0.0
     }
 
+    /// Whether it has no conditions but guards.
+    pub(crate) fn is_for_everyone(&self) -> bool {
+        self.conditions.iter().all(|condition| condition.is_guard)
+    }
+
     pub(crate) fn has_conditions_of(&self, other: &Self) -> bool {
         self.conditions.iter().map(|it| &it.test).eq(other.conditions.iter().map(|it| &it.test))
     }
@@ -305,10 +326,20 @@ impl Test {
     pub fn attribute(attribute: &str, operator: Operator, values: Vec<String>) -> Self {
         Self::Attribute { attribute: attribute.to_owned(), operator, values, case: None }
     }
+
+    pub(crate) fn attribute_name(&self) -> Option<&str> {
+        if let Self::Attribute { attribute, .. } = self { Some(attribute) } else { None }
+    }
 }
 
 impl From<Test> for Condition {
     fn from(test: Test) -> Self {
-        Self { test, sentence: String::new(), source: String::new(), holds_if_missing: false }
+        Self {
+            test,
+            sentence: String::new(),
+            is_guard: false,
+            source: String::new(),
+            holds_if_missing: false,
+        }
     }
 }

@@ -9,11 +9,12 @@ use meridian_model::Shown;
 use meridian_model::document::Format;
 use serde::Serialize;
 
+use super::contradictions;
 use crate::json::path::Quoted;
 use crate::json::{self, Node};
 use crate::objects::Index;
 use crate::rule_model::grammar::{Grammar, ON, Pair, Writing, compact};
-use crate::rule_model::{Flag, Kind, Rule, State, Takes, Test, ValueType, countries};
+use crate::rule_model::{Flag, Kind, Operator, Rule, State, Takes, Test, ValueType, countries};
 
 /// Further problems are left out, because an author mends a few and tries again.
 const MAX_PROBLEMS: usize = 20;
@@ -87,8 +88,14 @@ pub(super) fn name(
 ) -> Result<(), Refused> {
     let types = grammar.abilities.value_types;
     if !types.contains(&value_type) {
+        let advice = if types.contains(&ValueType::Json) {
+            ": put one value into a field, as with --value 30 --field NAME, and give further values by rules"
+        } else {
+            ""
+        };
         let types: Vec<_> = types.iter().map(|it| format!("{it:?}").to_lowercase()).collect();
-        let text = format!("a flag in the format {} has the type {}", index.format(), types.join(" or "));
+        let text =
+            format!("a flag in the format {} has the type {}{advice}", index.format(), types.join(" or "));
         return Err(Refused::at("value_type", text));
     }
     let is_allowed = |c: char| c.is_alphanumeric() || "_-.".contains(c) || c == ' ' && kind == Kind::Segment;
@@ -125,6 +132,15 @@ pub(super) fn flag(index: &Index, grammar: &Grammar, writing: &Writing<'_>) -> R
         check.rule(pair, &format!("rules[{position}]"));
     }
     if check.problems.is_empty() { Ok(()) } else { Err(Refused { problems: check.problems }) }
+}
+
+fn pattern_problem(pattern: &str) -> Option<String> {
+    let error = regex_syntax::ast::parse::Parser::new().parse(pattern).err()?;
+    Some(format!(
+        "{} is not a regular expression ({}): write one such as .*@shop[.]com",
+        Quoted(pattern),
+        error.kind()
+    ))
 }
 
 struct Check<'a> {
@@ -246,7 +262,34 @@ impl Check<'_> {
         }
         for (position, condition) in rule.conditions.iter().enumerate() {
             if pair.stored(&condition.test).is_none() {
-                self.condition(pair, &condition.test, &format!("{path}.conditions[{position}]"));
+                let path = format!("{path}.conditions[{position}]");
+                let problems = self.problems.len();
+                self.condition(pair, &condition.test, &path);
+                if self.problems.len() > problems {
+                    continue;
+                }
+                let others = rule.conditions.iter().enumerate();
+                let mut others =
+                    others.filter(|(other, it)| *other < position || pair.stored(&it.test).is_some());
+                if let Some(why) =
+                    others.find_map(|(_, other)| contradictions::between(&other.test, &condition.test))
+                {
+                    self.refuse(format!("{path}.values"), why);
+                }
+            }
+        }
+        if let Some(by) = &rule.by {
+            let user_id = self.grammar.vocabulary.user_id;
+            match pair.old.map(|old| old.by.as_deref().unwrap_or(user_id)) {
+                None => self.attribute(by, format!("{path}.by")),
+                Some(stored) if stored == by => {}
+                Some(stored) => {
+                    let text = format!(
+                        "this percentage goes by {}, and a change would move its users: remove the rule, and add a new one",
+                        Quoted(stored)
+                    );
+                    self.refuse(format!("{path}.by"), text);
+                }
             }
         }
         if self.is_plain_segment() && !rule.has_result_of(&Rule::default()) {
@@ -303,6 +346,14 @@ impl Check<'_> {
         }
     }
 
+    fn attribute(&mut self, name: &str, path: String) {
+        if name.trim().is_empty() {
+            self.refuse(path, "choose an attribute");
+        } else if name.trim() != name || name.contains(|c: char| c.is_control() || "\"\\".contains(c)) {
+            self.refuse(path, "write the attribute without quotes, backslashes and outer spaces");
+        }
+    }
+
     fn condition(&mut self, pair: &Pair<'_>, test: &Test, path: &str) {
         let field = |name: &str| format!("{path}.{name}");
         let (attribute, operator, values) = match test {
@@ -310,14 +361,12 @@ impl Check<'_> {
             Test::Segment { segment, negated } => return self.segment(segment, *negated, path),
             Test::Attribute { attribute, operator, values, .. } => (attribute, *operator, values),
         };
-        if attribute.trim().is_empty() {
-            self.refuse(field("attribute"), "choose an attribute");
-        } else if attribute.trim() != attribute
-            || attribute.contains(|c: char| c.is_control() || "\"\\".contains(c))
-        {
-            self.refuse(
-                field("attribute"),
-                "write the attribute without quotes, backslashes and outer spaces",
+        self.attribute(attribute, field("attribute"));
+        let compares_strictly = matches!(self.grammar.abilities.word(operator), Some("==="));
+        if attribute == self.grammar.vocabulary.user_id && compares_strictly {
+            return self.refuse(
+                field("operator"),
+                "the user's id is a text, so this never holds: compare it with a list",
             );
         }
         if self.grammar.abilities.word(operator).is_none() {
@@ -343,6 +392,7 @@ impl Check<'_> {
                     Some("the value is empty: fill it in, or remove it".to_owned())
                 }
                 _ if takes_countries && !known.contains(&**value) => countries::problem(value),
+                _ if operator == Operator::Matches => pattern_problem(value),
                 Takes::Number if !is_number() || value.trim() != value => {
                     Some(format!("{} is not a number such as 18 or 2.5", Quoted(value)))
                 }

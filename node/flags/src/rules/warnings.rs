@@ -2,15 +2,15 @@
 
 use meridian_model::Shown;
 
-use super::{grammar, stored};
+use super::stored;
 use crate::findings::{Finding, rule};
 use crate::objects::{Index, Type};
-use crate::rule_model::{Flag, Test, countries};
+use crate::rule_model::countries;
 
 /// Further warnings are left out, so that the answer stays small.
 const MAX_WARNINGS: usize = 20;
 
-/// Warns of a changed default that no user gets, of a new country that is not a code, and of a new condition on `id`.
+/// Warns of a changed default that no user gets, and of a new country that is not a code.
 /// `known` has the findings of the format's own check.
 pub(crate) fn warnings(old: &Index, new: &Index, written: &[&str], known: &[Finding]) -> Vec<Finding> {
     let knows_countries = known.iter().any(|finding| finding.rule == rule::RULES_COUNTRY);
@@ -40,22 +40,6 @@ pub(crate) fn warnings(old: &Index, new: &Index, written: &[&str], known: &[Find
         if !knows_countries && let Some(problem) = added.into_iter().find_map(countries::problem) {
             warn(rule::RULES_COUNTRY, &problem);
         }
-        if asks_for_id(&after)
-            && !before.as_ref().is_some_and(asks_for_id)
-            && let Ok(grammar) = grammar(new)
-        {
-            let user_id = grammar.abilities.attributes[0];
-            let text = format!(
-                "a rule asks for a custom attribute named id, but SDKs send the user's id as {user_id}: write {user_id} \
-                 instead, unless your application sets id itself"
-            );
-            warn(rule::RULES_USER_ID, &text);
-        }
     }
     findings
-}
-
-fn asks_for_id(flag: &Flag) -> bool {
-    let mut conditions = flag.rules.iter().flat_map(|rule| &rule.conditions);
-    conditions.any(|it| matches!(&it.test, Test::Attribute { attribute, .. } if attribute == "id"))
 }

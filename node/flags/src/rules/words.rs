@@ -3,6 +3,8 @@
 //! A summary lists the rules in their order. `; else` joins them where the first rule that fits decides, and `; also`
 //! where users outside of a share go on to the next rule.
 
+use std::collections::HashSet;
+
 use meridian_model::Shown;
 
 use crate::json::Node;
@@ -343,6 +345,12 @@ impl<'a> Words<'a> {
 
     /// As in `a, b or c`.
     fn values(&self, values: &[String], last: &str) -> String {
+        // A boolean is stored in each spelling that SDKs send.
+        let mut booleans = HashSet::new();
+        let is_new = |value: &&String| {
+            value.to_ascii_lowercase().parse::<bool>().ok().is_none_or(|it| booleans.insert(it))
+        };
+        let values: Vec<_> = values.iter().filter(is_new).collect();
         let (named, others) = values.split_at(self.shown(values.len()));
         let mut shown: Vec<_> = named.iter().map(|value| word(value)).collect();
         shown.extend((!others.is_empty()).then(|| format!("{} more", others.len())));

@@ -65,16 +65,3 @@ fn unleash_strategy_warns_of_ignored_members_and_of_a_country_without_code() {
         );
     }
 }
-
-#[test]
-fn new_condition_on_id_warns_that_it_is_not_the_id_of_the_user() {
-    let asking = |attribute, users| {
-        let targeting = json!({"if": [{"in": [{"var": attribute}, users]}, "on", "off"]});
-        flagd(json!({"targeting": targeting}))
-    };
-    let by_key = asking("targetingKey", ["u1"]);
-    let by_id = asking("id", ["u1"]);
-    assert_eq!(warnings(&by_key, "flag/f", &object(&by_id, "flag/f")), ["rules/user-id"]);
-    assert_eq!(warnings(&by_id, "flag/f", &object(&asking("id", ["u2"]), "flag/f")), [""; 0]);
-    assert_eq!(warnings(&by_id, "flag/f", &object(&by_key, "flag/f")), [""; 0]);
-}

@@ -1,6 +1,7 @@
 //! The model of rules: its words, its refusals, copies, and the round trip through each format.
 #![allow(clippy::unwrap_used, unreachable_pub)]
 
+mod adjustments;
 mod copies;
 mod findings;
 mod fixture;

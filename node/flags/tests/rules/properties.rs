@@ -13,13 +13,15 @@ use crate::fixture::*;
 
 fn condition(format: Format) -> impl Strategy<Value = Condition> {
     let abilities = rules::abilities(format).unwrap();
-    let attributes: Vec<_> = abilities.attributes.iter().copied().filter(|name| *name != "country").collect();
+    // The check knows the values of a country and of the user's id, which comes first.
+    let attributes: Vec<_> =
+        abilities.attributes[1..].iter().copied().filter(|name| *name != "country").collect();
     let compared =
         (select(attributes), select(abilities.operators), vec("[a-cß\"\\\\<][a-c ,]{0,2}", 1..3), -3..20);
     let compared = compared.prop_map(|(name, (operator, _), texts, number)| {
         let values = match operator.takes() {
             Takes::Texts => texts,
-            Takes::Text => vec![texts.concat()],
+            Takes::Text => vec![texts.concat().replace('\\', "\\\\")],
             Takes::Number => vec![format!("{number}.5")],
             Takes::Version => vec![format!("1.{}.0", number + 3)],
             Takes::Time => vec!["2026-01-31T09:30:00Z".to_owned()],
@@ -41,6 +43,10 @@ fn rule_list(format: Format) -> impl Strategy<Value = Vec<Rule>> {
     let share = prop_oneof![Just(100 * steps), Just(0), 0..=100 * steps];
     let rule = (vec(condition(format), 0..3), share, any::<bool>()).prop_map(
         move |(mut conditions, share, is_on)| {
+            // Two conditions on one attribute may contradict each other.
+            conditions.dedup_by(|a, b| {
+                matches!((&a.test, &b.test), (Test::Attribute { attribute: a, .. }, Test::Attribute { attribute: b, .. }) if a == b)
+            });
             // Unleash lists a strategy's segments first.
             conditions.sort_by_key(|condition| !matches!(condition.test, Test::Segment { .. }));
             let gives = if is_on || !abilities.sets_otherwise { "on" } else { "off" }.to_owned();

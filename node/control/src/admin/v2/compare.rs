@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use meridian_flags::objects::{self, Id, Index};
+use meridian_flags::objects::{Id, Index};
 use meridian_flags::rule_model::Kind;
 use meridian_flags::{rules, stops};
 use meridian_proto::admin_v2::difference::Side;
@@ -23,7 +23,7 @@ pub(crate) fn compare(
     active: bool,
 ) -> Result<CompareObjectsResponse, QuestionError> {
     questions::page(names.len())?;
-    let named = names.iter().map(|name| objects::resolve(name, |id| from.get(id).is_some()));
+    let named = names.iter().map(|name| rules::find(from, name));
     let named: Vec<Id> = named.collect::<Result<BTreeSet<_>, _>>()?.into_iter().collect();
     let pair = |id: &Id| [Some(id.clone()), rules::counterpart(from, to, id)];
     let mut pairs: Vec<_> = if named.is_empty() {

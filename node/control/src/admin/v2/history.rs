@@ -1,7 +1,8 @@
 //! Lists releases with their origins and changed ids, or the releases that changed one object.
 
 use meridian_flags::description::Values;
-use meridian_flags::objects::{self, Id, ObjectError};
+use meridian_flags::objects::{Id, ObjectError};
+use meridian_flags::rules;
 use meridian_model::facts::{Action, ChangedId, ChangedIds};
 use meridian_model::pin::names;
 use meridian_model::{Release, Version};
@@ -118,7 +119,7 @@ pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<
 
 async fn resolve(caller: &Caller, newest: &Release, name: String) -> Result<Subject, Status> {
     let Some(index) = index_if_any(caller, newest).await? else { return Ok(Subject::Name(name)) };
-    match objects::resolve(&name, |id| index.get(id).is_some()) {
+    match rules::find(&index, &name) {
         Ok(id) if let Some(owner) = index.owner(&id) => Ok(Subject::Nested { id, owner }),
         Ok(id) => Ok(Subject::Id(id.to_string())),
         Err(ObjectError::Unknown(_)) => Ok(Subject::Name(name)),

@@ -4,9 +4,9 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use meridian_flags::formats;
-use meridian_flags::objects::{self, Id, REST};
+use meridian_flags::objects::{Id, REST};
 use meridian_flags::pins::lifted;
+use meridian_flags::{formats, rules};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Release, Role};
 use meridian_proto::admin_v2::{
@@ -127,7 +127,7 @@ async fn describe_release(
         objects.work(page).await??
     } else {
         objects.count(Query::Get, Source::Made);
-        let id = objects::resolve(&request.id, |id| index.get(id).is_some()).map_err(QuestionError::from)?;
+        let id = rules::find(&index, &request.id).map_err(QuestionError::from)?;
         let last = last_changes(caller, directory, at, &release, |other| *other == *id, 1, time).await?;
         (objects.work(move || listing::one(&index, &id)).await??, last)
     };

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_evaluation::explain::{self, Surroundings};
-use meridian_flags::{edits, formats, objects};
+use meridian_flags::{edits, formats, objects, rules};
 use meridian_proto::admin_v2::{Trial, TryUserRequest, TryUserResponse};
 use meridian_serve::grpc::lookup;
 use meridian_serve::objects::QuestionError;
@@ -57,7 +57,10 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
         };
         let documents = [Some(&*published), changed.as_ref()];
         let id =
-            objects::resolve(&request.id, |id| documents.iter().flatten().any(|it| it.get(id).is_some()))?;
+            objects::resolve(&request.id, |id| documents.iter().flatten().any(|it| it.get(id).is_some()))
+                .or_else(|error| {
+                    documents.iter().flatten().find_map(|it| rules::find(it, &request.id).ok()).ok_or(error)
+                })?;
         let id_list =
             |name: &str, entry: &str| access.evaluations.id_sets.contains(&view.directory, &at, name, entry);
         let surroundings = Surroundings { now_ms: meridian_serve::now_ms(), id_list: &id_list };

@@ -94,12 +94,13 @@ pub(super) fn changes(objects: pb::Objects) -> Result<Vec<NamedChange>, Status> 
             (Some(pb::edit::Content::Rules(json)), _) => edit(EditKind::Rules, json),
             (Some(pb::edit::Content::Create(json)), _) => edit(EditKind::Create, json),
             (Some(pb::edit::Content::Text(json)), _) => edit(EditKind::Text, json),
+            (Some(pb::edit::Content::Adjust(json)), _) => edit(EditKind::Adjust, json),
             (None, None) if resume => ObjectChange::Resume,
             (None, Some(true)) => ObjectChange::Switch(true),
             (None, Some(false)) => ObjectChange::Stop(value),
             _ => {
                 return Err(Status::invalid_argument(
-                    "an edit is empty: set rules, create, text, active or resume",
+                    "an edit is empty: set rules, create, text, adjust, active or resume",
                 ));
             }
         };

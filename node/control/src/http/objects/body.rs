@@ -30,6 +30,7 @@ struct ChangeBody {
     rules: ById<Box<RawValue>>,
     create: ById<Map<String, Value>>,
     text: ById<Box<RawValue>>,
+    adjust: ById<Box<RawValue>>,
     active: ById<bool>,
     stop_with: ById<String>,
     resume: ById<bool>,
@@ -105,7 +106,8 @@ impl ChangeBody {
         }
         let contents = (self.create.take(|flag| Content::Create(Value::from(flag).to_string().into())))
             .chain(self.rules.take(|raw| Content::Rules(text(raw))))
-            .chain(self.text.take(|raw| Content::Text(text(raw))));
+            .chain(self.text.take(|raw| Content::Text(text(raw))))
+            .chain(self.adjust.take(|raw| Content::Adjust(text(raw))));
         let mut switches = BTreeMap::new();
         for (id, active) in self.active.0.drain(..) {
             if switches.insert(id, active).is_some() {

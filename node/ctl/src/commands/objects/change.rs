@@ -45,7 +45,7 @@ pub struct Terms {
     now: bool,
     /// If a rollout is running, make the change when that is done. With --wait, exits with 13 if the change is dropped
     #[arg(long, conflicts_with = "now")]
-    queue: bool,
+    pub(super) queue: bool,
     #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
@@ -55,6 +55,9 @@ pub struct Terms {
     pub(super) validate_only: bool,
     #[command(flatten)]
     retry: Retry,
+    /// The revision of the API that the change needs, if the client cannot tell.
+    #[arg(skip)]
+    pub(super) needs: u32,
 }
 
 impl Terms {
@@ -76,7 +79,7 @@ pub(super) async fn send(
     output: Output,
 ) -> Result<(), Exit> {
     let mut options = terms.options(based_on);
-    let Terms { now, queue, wait, validate_only, retry, .. } = terms;
+    let Terms { now, queue, wait, validate_only, retry, needs, .. } = terms;
     let is_resume = objects.edits.iter().any(|edit| edit.resume);
     if queue {
         options.set_when_busy(WhenBusy::Queue);
@@ -86,7 +89,8 @@ pub(super) async fn send(
     } else if is_resume && !options.again {
         mirror::next_sync::wait(client, at, output).await?;
     }
-    let request = write::request(at, What::Objects(objects.clone()), options, &retry);
+    let mut request = write::request(at, What::Objects(objects.clone()), options, &retry);
+    request.needs = needs;
     let written = if only_stops(&request) {
         send_stop(client, &request).await
     } else {

@@ -1,44 +1,68 @@
-//! `meridian flag create`: a flag that is on or off, with at most one rule.
+//! `meridian flag create` and `meridian segment create`: a new object with at most one rule.
 
-use clap::Args;
+use clap::{Args, Subcommand};
 use meridian_client::Client;
 use meridian_client::proto::admin_v2::{Edit, Objects, edit};
 use serde_json::{Value, json};
 
 use super::change::{self, Terms};
+use super::conditions::{Conditions, percent};
+use crate::error::{CommandError, Kind};
+use crate::exit::examples;
 use crate::flags::or_empty;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 
+/// An earlier leader would ignore `by`, and give a flag no safe value.
+const VALUES_REVISION: u32 = 5;
+
 #[derive(Clone, Debug, Args)]
 pub struct Create {
-    /// The environment
-    #[arg(value_name = "PROJECT/ENV")]
-    environment: EnvironmentName,
-    /// The name that applications ask for
-    name: String,
-    /// What the flag is for
-    #[arg(long, value_name = "TEXT")]
-    description: Option<String>,
+    #[command(flatten)]
+    new: New,
     /// The application scope that the flag belongs to. May be repeated
     #[arg(long, value_name = "NAME")]
     target: Vec<String>,
-    /// Only users who meet this: country=DE,AT or 'country!=DE' or 'email ends_with @shop.com'. May be repeated, and all
-    /// must hold. The user's id is targetingKey in flagd, userID in Statsig and userId in Unleash
-    ///
-    /// The operators, of which each format has most: is_one_of, is_none_of, contains, contains_none, starts_with,
-    /// starts_with_none, ends_with, ends_with_none, matches, equals, below, at_most, above, at_least, version_is,
-    /// version_is_not, version_below, version_at_most, version_above, version_at_least, version_same_major,
-    /// version_same_minor, before, after, is_true, is_false, is_set, is_not_set, in_id_list, not_in_id_list.
-    #[arg(long, value_name = "CONDITION", value_parser = condition)]
-    when: Vec<Value>,
-    /// Only users in this segment, by its name or its id in `flag list`. May be repeated
-    #[arg(long, value_name = "ID")]
-    segment: Vec<String>,
     /// The percentage of those users that gets the flag [default: 100 with --when or --segment, or else 0]
     #[arg(long, value_name = "PERCENT", value_parser = percent)]
     share: Option<f64>,
+    /// What the percentage goes by, such as company, so that colleagues get the same. In Statsig's format, this is one
+    /// of the user's customIDs [default: the user's id]
+    #[arg(long, value_name = "ATTRIBUTE")]
+    by: Option<String>,
+    /// Serve this number, text or JSON object instead of on and off. It is also the flag's safe value
+    #[arg(long, allow_negative_numbers = true, conflicts_with_all = ["variants", "when", "segment", "share", "by"])]
+    value: Option<String>,
+    /// Put --value into this field of a JSON object, which Statsig's format needs
+    #[arg(long, value_name = "NAME", requires = "value")]
+    field: Option<String>,
+    /// Serve named values instead of on and off, as in old=acme,new=fast. The first is the default and the safe value,
+    /// and the flag's rule gives the second. Repeat the option for values that have commas
+    #[arg(long, value_name = "NAME=VALUE", value_parser = variants)]
+    variants: Vec<Variants>,
+}
+
+#[derive(Clone, Debug, Subcommand)]
+pub enum SegmentCommand {
+    /// Add a segment. To change, list or delete it, use the commands of `meridian flag` with its name
+    #[command(after_help = examples!("meridian segment create shop/live staff --when 'email ends_with @shop.com'"))]
+    #[command(mut_arg("when", |when| when.required_unless_present("segment")))]
+    Create(New),
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct New {
+    /// The environment
+    #[arg(value_name = "PROJECT/ENV")]
+    environment: EnvironmentName,
+    /// Its name
+    name: String,
+    /// What it is for
+    #[arg(long, value_name = "TEXT")]
+    description: Option<String>,
+    #[command(flatten)]
+    conditions: Conditions,
     /// The format of the environment's first version
     #[arg(long, value_parser = crate::format::object_parser())]
     format: Option<DocumentFormat>,
@@ -46,88 +70,105 @@ pub struct Create {
     terms: Terms,
 }
 
-pub(super) async fn run(client: &Client, create: Create, output: Output) -> Result<(), Exit> {
-    create.when.iter().filter_map(likely_mistake).for_each(|warning| output.warn(&warning));
-    let segments = create.segment.iter().map(|id| json!({"kind": "segment", "segment": id}));
-    let conditions: Vec<_> = segments.chain(create.when).collect();
-    let share = create.share.or((!conditions.is_empty()).then_some(100.0));
-    let rules =
-        Vec::from_iter(share.map(|share| json!({"conditions": conditions, "share": share, "gives": "on"})));
-    let flag = json!({"name": create.name, "description": or_empty(create.description), "targets": create.target, "rules": rules});
+#[derive(Clone, Debug)]
+struct Variants(Vec<Variant>);
 
-    let mut edit = Edit::default();
-    edit.id.clone_from(&create.name);
-    edit.content = Some(edit::Content::Create(flag.to_string().into()));
-    let mut objects = Objects::default();
-    objects.edits = vec![edit];
-    objects.format = or_empty(create.format);
-    let awaits_share = share.is_none() && !create.terms.validate_only;
-    change::send(client, &create.environment, objects, 0, create.terms, output).await?;
+#[derive(Clone, Debug)]
+struct Variant {
+    name: String,
+    text: String,
+}
+
+pub(super) async fn flag(client: &Client, create: Create, output: Output) -> Result<(), Exit> {
+    let Create { mut new, target, share, by, value, field, variants } = create;
+    let mut variants: Vec<_> = variants.into_iter().flat_map(|it| it.0).collect();
+    variants.extend(value.map(|text| Variant { name: "value-1".to_owned(), text: with_field(field, text) }));
+    let conditions = new.conditions.clone().into_json();
+    let share = share.or((!conditions.is_empty()).then_some(100.0)).or(by.as_ref().map(|_by| 0.0));
+    let gives = match &variants[..] {
+        [] => "on",
+        [_, second, ..] => &second.name,
+        [_] if share.is_some() => {
+            return Err(CommandError::new(
+                Kind::Usage,
+                "the rule has no value to give: add a second variant",
+            )
+            .into());
+        }
+        [only] => &only.name,
+    };
+    let rules = Vec::from_iter(
+        share.map(|share| json!({"conditions": conditions, "share": share, "gives": gives, "by": by})),
+    );
+    let mut flag = json!({"targets": target, "rules": rules});
+    if let Some(first) = variants.first() {
+        flag["otherwise"] = first.name.as_str().into();
+        (flag["value_type"], flag["variants"]) = typed(&variants);
+    }
+    if by.is_some() || !variants.is_empty() {
+        new.terms.needs = VALUES_REVISION;
+    }
+    let awaits_share = share.is_none() && variants.is_empty() && !new.terms.validate_only;
+    let (at, name) = (new.environment.clone(), new.name.clone());
+    send(client, new, flag, output).await?;
     if awaits_share {
-        super::note_ramp(&create.environment, &create.name, None, output);
+        super::note_ramp(&at, &name, None, output);
     }
     Ok(())
 }
 
-/// The node knows the operators, and refuses an unknown one.
-fn condition(text: &str) -> Result<Value, &'static str> {
-    const FORMS: &str =
-        "write it as country=DE,AT or 'country!=DE', or with a named operator, as 'age at_least 18'";
-    let is_sign = |c: char| "=!<>~".contains(c);
-    let (first, rest) = first_word(text);
-    let (second, rest) = first_word(rest);
-    let is_named = !second.is_empty() && second.chars().all(|c| c.is_ascii_lowercase() || c == '_');
-    let (attribute, operator, values) = if is_named && !first.contains(is_sign) {
-        (first, second, rest)
-    } else {
-        let (attribute, rest) = text.split_at(text.find(is_sign).ok_or(FORMS)?);
-        let values = rest.trim_start_matches(is_sign);
-        let operator = match &rest[..rest.len() - values.len()] {
-            "=" => "is_one_of",
-            "!=" => "is_none_of",
-            _ => return Err(FORMS),
-        };
-        (attribute.trim(), operator, values)
+pub(crate) async fn segment(client: &Client, command: SegmentCommand, output: Output) -> Result<(), Exit> {
+    let SegmentCommand::Create(new) = command;
+    let segment = json!({"kind": "segment", "rules": [{"conditions": new.conditions.clone().into_json()}]});
+    send(client, new, segment, output).await
+}
+
+async fn send(client: &Client, new: New, mut rules: Value, output: Output) -> Result<(), Exit> {
+    rules["name"] = new.name.as_str().into();
+    rules["description"] = or_empty(new.description).into();
+    let mut edit = Edit::default();
+    edit.id = new.name;
+    edit.content = Some(edit::Content::Create(rules.to_string().into()));
+    let mut objects = Objects::default();
+    objects.edits = vec![edit];
+    objects.format = or_empty(new.format);
+    change::send(client, &new.environment, objects, 0, new.terms, output).await
+}
+
+fn with_field(field: Option<String>, text: String) -> String {
+    let Some(field) = field else { return text };
+    let json =
+        if serde_json::from_str::<Value>(&text).is_ok() { text } else { Value::from(text).to_string() };
+    format!("{{{}:{json}}}", Value::from(field))
+}
+
+/// The type that all values have, and the variants. Values of mixed types are texts, such as `none` and `5`.
+fn typed(variants: &[Variant]) -> (Value, Value) {
+    let type_of = |text: &str| match serde_json::from_str(text) {
+        Ok(Value::Bool(_)) => "boolean",
+        Ok(Value::Number(_)) => "number",
+        // The node says what is wrong with an object.
+        _ if text.starts_with('{') => "json",
+        _ => "text",
     };
-    if attribute.is_empty() || attribute.ends_with(|c| "^$*+-/%&|?:".contains(c)) {
-        return Err(FORMS);
-    }
-    let values = match operator {
-        _ if values.is_empty() => Vec::new(),
-        // A comma is a part of a pattern.
-        "matches" => vec![values],
-        _ => values.split(',').map(str::trim).collect(),
+    let first = variants.first().map_or("text", |first| type_of(&first.text));
+    let value_type = if variants.iter().all(|it| type_of(&it.text) == first) { first } else { "text" };
+    let variant = |Variant { name, text }: &Variant| {
+        let is_json = value_type != "text" || serde_json::from_str::<String>(text).is_ok();
+        json!({"name": name, "value": if is_json { text.clone() } else { Value::from(text.as_str()).to_string() }})
     };
-    Ok(json!({"kind": "attribute", "attribute": attribute, "operator": operator, "values": values}))
+    (value_type.into(), variants.iter().map(variant).collect())
 }
 
-/// Finds a value that has the syntax of another language. It is not refused, because any text is a valid value.
-fn likely_mistake(condition: &Value) -> Option<String> {
-    if condition["operator"] == "matches" {
-        return None;
+fn variants(text: &str) -> Result<Variants, &'static str> {
+    let variant = |text: &str| {
+        let (name, text) = text.split_once('=').ok_or("write it as old=acme,new=fast")?;
+        Ok(Variant { name: name.trim().to_owned(), text: text.trim().to_owned() })
+    };
+    let whole = variant(text)?;
+    // The commas of JSON are its own.
+    if serde_json::from_str::<Value>(&whole.text).is_ok() {
+        return Ok(Variants(vec![whole]));
     }
-    let values = condition["values"].as_array()?;
-    values.iter().filter_map(Value::as_str).find_map(|value| {
-        let joins = ["&", "|", " and ", " AND ", " or ", " OR "].iter().any(|word| value.contains(word));
-        if joins && value.contains('=') {
-            Some(format!("--when takes {value:?} as one value: give each condition its own --when"))
-        } else if value.starts_with(['\'', '"']) || value.ends_with(['\'', '"']) {
-            Some(format!(
-                "--when keeps the quotes as a part of the value {value}: write the value without them"
-            ))
-        } else {
-            None
-        }
-    })
-}
-
-/// The first word, and the rest.
-fn first_word(text: &str) -> (&str, &str) {
-    let text = text.trim();
-    text.split_once(char::is_whitespace).map_or((text, ""), |(word, rest)| (word, rest.trim_start()))
-}
-
-pub(super) fn percent(text: &str) -> Result<f64, String> {
-    let share = text.trim_end_matches(['%', ' ']).parse().ok().filter(|share| (0.0..=100.0).contains(share));
-    share.ok_or_else(|| "write a number from 0 to 100, such as 12.5".to_owned())
+    text.split(',').map(variant).collect::<Result<_, _>>().map(Variants)
 }

@@ -49,6 +49,14 @@ pub struct Get {
 }
 
 #[derive(Clone, Debug, Args)]
+pub struct RulesOf {
+    #[command(flatten)]
+    source: Source,
+    /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME
+    id: String,
+}
+
+#[derive(Clone, Debug, Args)]
 pub struct Refs {
     #[command(flatten)]
     source: Source,
@@ -78,6 +86,14 @@ pub(super) async fn get(
     let (release, objects) =
         (answer.release.unwrap_or_default(), answer.objects.into_iter().map(Object::from).collect());
     output.show(&Texts { at: source.environment, version: release.version, release: release.into(), objects })
+}
+
+pub(super) async fn rules(
+    client: &Client,
+    RulesOf { source, id }: RulesOf,
+    output: Output,
+) -> Result<(), Exit> {
+    get(client, Get { source, ids: vec![id], rules: true }, output).await
 }
 
 async fn get_rules(client: &Client, source: &Source, ids: Vec<String>, output: Output) -> Result<(), Exit> {

@@ -19,7 +19,7 @@ pub(super) use self::flag::Flag;
 use self::launch::OnCluster;
 pub(super) use self::share::Users;
 use super::change::{self, Terms};
-use super::create::percent;
+use super::conditions::percent;
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
@@ -124,8 +124,8 @@ async fn set(client: &Client, ramp: Ramp, share: f64, output: Output) -> Result<
     Ok(())
 }
 
-/// The last line of a ramp.
-fn who_has(flag: &Flag) -> String {
+/// The last line of an edit.
+pub(super) fn who_has(flag: &Flag) -> String {
     let when = if flag.is_staged { "once its rollout is done" } else { "now" };
     format!("who gets {} {when}: {}", flag.name, flag.summary())
 }

@@ -23,7 +23,7 @@ pub struct Try {
     environment: EnvironmentName,
     /// The name of a flag or segment. If the name is ambiguous, write TYPE/NAME
     id: String,
-    /// The user's attributes. `id` also sets the user's id, whatever the format calls it
+    /// The user's attributes. `id` is the user's id, whatever the format calls it
     #[arg(value_name = "ATTRIBUTE=VALUE", value_parser = attribute)]
     attributes: Vec<Attribute>,
     /// Evaluate with the unpublished definitions in this file, which has the format of `set`

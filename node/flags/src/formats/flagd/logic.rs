@@ -5,6 +5,7 @@ use std::borrow::Cow;
 use std::collections::BTreeSet;
 
 use super::evaluators::Evaluators;
+use super::rules::USER_ID;
 use crate::findings::rule;
 use crate::formats::Findings;
 use crate::formats::flagd::expression::Expression::{self, Bool, Float, Integer, List, Null, Object, Text};
@@ -142,6 +143,10 @@ fn check_operation(operator: &str, operand: &Expression<'_>, path: &Path<'_>, fi
     if let ("$ref", Text(_)) = (operator, operand) {
         return;
     }
+    if compares_id_with_number(operator, operand.arguments()) {
+        let text = format_args!("a user's id is a text, and never equals a number: write the ids in quotes");
+        return findings.fault(rule::FLAGD_NUMBER_AS_ID, path, text);
+    }
     let mut wrong = |path: &Path<'_>, expected: &str| {
         findings.fault(rule::FLAGD_WRONG_ARGUMENT, path, format_args!("\"{operator}\" takes {expected}"));
     };
@@ -156,6 +161,24 @@ fn check_operation(operator: &str, operand: &Expression<'_>, path: &Path<'_>, fi
         if let Some(expected) = expected_instead(operator, index, argument) {
             wrong(&if matches!(operand, List(_)) { path.index(index) } else { *path }, expected);
         }
+    }
+}
+
+/// A list may have an id both as a number and as a text.
+fn compares_id_with_number(operator: &str, arguments: &[Expression<'_>]) -> bool {
+    let is_id = |argument: &Expression<'_>| matches!(argument.operation(), Some(("var", name)) if matches!(name.arguments(), [Text(name), ..] if name == USER_ID));
+    match (operator, arguments) {
+        ("in", [id, List(items)]) if is_id(id) => {
+            let texts: BTreeSet<_> = items
+                .iter()
+                .filter_map(|it| if let Text(text) = it { Some(&**text) } else { None })
+                .collect();
+            items.iter().any(|it| {
+                matches!(it, Integer(number) if !texts.contains(&*number.to_string())) || matches!(it, Float)
+            })
+        }
+        ("===" | "!==", [id, Integer(_) | Float] | [Integer(_) | Float, id]) if is_id(id) => true,
+        _ => false,
     }
 }
 

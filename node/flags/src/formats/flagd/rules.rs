@@ -2,16 +2,19 @@
 //! An evaluator is a segment, whose rules are the alternatives of an `or`.
 
 mod conditions;
+mod split;
 
 use super::stop;
-use crate::json::text::quoted;
+use crate::json::text::{quoted, splice};
 use crate::json::{self, Node};
 use crate::objects::{Index, Type};
 use crate::rule_model::grammar::{
     Grammar, Pair, Source, Writing, as_in, compact, is_version, list, set, text,
 };
+use crate::rule_model::vocabulary::Vocabulary;
 use crate::rule_model::{Abilities, Flag, Kind, Part, Rule, State, Test, ValueType, Variant};
-use conditions::{operation, variable};
+use conditions::operation;
+use split::Split;
 
 pub(super) static GRAMMAR: Grammar = Grammar {
     abilities: Abilities {
@@ -29,21 +32,31 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         max_targets: Some(1),
         max_segment_rules: None,
     },
+    vocabulary: Vocabulary {
+        user_id: USER_ID,
+        // A context has any attributes beside its id.
+        foreign_ids: &[],
+        custom_prefixes: &[],
+        further_ids: None,
+        // A list with such a text gets the boolean too.
+        booleans: &[["true", "false"]],
+    },
     read,
     id: |_, name, kind, _| if kind == Kind::Segment { Type::Evaluator } else { Type::Flag }.id(name),
     blank,
     write,
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
-    seed: |_, result| vec![hashed(result)],
+    seed: |_, result| vec![Split::read(result).and_then(|split| split.seed)],
     segment,
     code,
     fits: |_, text| is_version(text, 1..=3),
     restate: |_, new| new,
     segment_needs_condition: true,
+    ignores_case: false,
 };
 
-const USER_ID: &str = "targetingKey";
+pub(super) const USER_ID: &str = "targetingKey";
 
 /// The targeting of a flag without its stop, and without the form of a stop in which it was published.
 fn unstopped(flag: Node<'_>) -> Option<Node<'_>> {
@@ -95,15 +108,23 @@ struct Link<'a> {
     /// `None` at the end of the chain.
     test: Option<Node<'a>>,
     result: Node<'a>,
+    /// Whether the test is its own result, so that `result` is not in the text.
+    is_implied: bool,
 }
 
 /// The rules of a flag, and the variant that ends their chain.
 fn chain<'a>(targeting: Option<Node<'a>>, flag: &Flag) -> (Vec<Link<'a>>, Option<String>) {
     let mut links = Vec::new();
     let mut next = targeting;
-    while let Some((_, arguments)) = next.and_then(operation).filter(|(name, _)| name == "if") {
+    while let Some((_, arguments)) = next.and_then(operation).filter(|(name, _)| name == "if")
+        && next.and_then(Split::read).is_none()
+    {
         let (pairs, last) = arguments.as_chunks();
-        links.extend(pairs.iter().map(|[test, result]| Link { test: Some(*test), result: *result }));
+        links.extend(pairs.iter().map(|[test, result]| Link {
+            test: Some(*test),
+            result: *result,
+            is_implied: false,
+        }));
         next = last.first().copied().filter(|last| last.kind() != json::Kind::Null);
     }
     let Some(last) = next else { return (links, None) };
@@ -113,9 +134,9 @@ fn chain<'a>(targeting: Option<Node<'a>>, flag: &Flag) -> (Vec<Link<'a>>, Option
         && flag.value("true").is_some()
         && conditions::read(last).iter().all(|condition| matches!(condition.test, Test::Attribute { .. }));
     if compares {
-        links.push(Link { test: Some(last), result: Node::of("\"true\"") });
+        links.push(Link { test: Some(last), result: Node::of("\"true\""), is_implied: true });
     } else if end.is_none() {
-        links.push(Link { test: None, result: last });
+        links.push(Link { test: None, result: last, is_implied: false });
     }
     (links, end)
 }
@@ -135,7 +156,13 @@ fn read(source: &Source<'_>) -> Option<Flag> {
         });
         return Some(Flag { rules: rules.collect(), ..Flag::boolean(Kind::Segment, source.name) });
     }
-    let variants = source.member("variants")?.members();
+    read_flag(source.name, source.node)
+}
+
+fn read_flag(name: &str, node: Node<'_>) -> Option<Flag> {
+    let members = node.members();
+    let member = |key| json::find(&members, key);
+    let variants = member("variants")?.members();
     let value_type = match variants.first()?.1.kind() {
         json::Kind::Bool => ValueType::Boolean,
         json::Kind::String => ValueType::Text,
@@ -144,23 +171,23 @@ fn read(source: &Source<'_>) -> Option<Flag> {
     };
     let variants =
         variants.into_iter().map(|(name, it)| Variant { name: name.into(), value: compact(it.text()) });
-    let described = source.member("metadata").and_then(|metadata| metadata.member("description"));
+    let described = member("metadata").and_then(|metadata| metadata.member("description"));
     let mut flag = Flag {
-        name: source.name.to_owned(),
-        description: text(described.or(source.member("description"))),
+        name: name.to_owned(),
+        description: text(described.or(member("description"))),
         value_type,
         variants: variants.collect(),
         ..Flag::default()
     };
-    if text(source.member("state")) == "DISABLED" {
+    if text(member("state")) == "DISABLED" {
         flag.state = State::Off;
-    } else if let Some(stop) = stop::read(&source.node.members()) {
+    } else if let Some(stop) = stop::read(&members) {
         flag.state = State::Stopped;
         flag.facts.while_inactive = Some(stop.variant.into_owned());
     }
-    let default = source.member("defaultVariant").and_then(|name| variant(name, &flag));
+    let default = member("defaultVariant").and_then(|name| variant(name, &flag));
     flag.facts.default = default.clone().unwrap_or_default();
-    let (links, end) = chain(unstopped(source.node), &flag);
+    let (links, end) = chain(unstopped(node), &flag);
     flag.facts.hides_default = end.is_some() && end != default;
     flag.otherwise = end.or(default);
     flag.rules = links.iter().map(|link| read_rule(link, &flag)).collect();
@@ -172,67 +199,31 @@ fn read(source: &Source<'_>) -> Option<Flag> {
 fn read_rule(link: &Link<'_>, flag: &Flag) -> Rule {
     let conditions = link.test.map(conditions::read).unwrap_or_default();
     let rule = Rule { conditions, source: link.result.text().to_owned(), ..Rule::default() };
-    let literal = FullShare::read(link.result).map_or(link.result, |full| full.variant);
-    if let Some(gives) = variant(literal, flag) {
-        return Rule { gives, ..rule };
+    let split = Split::read(link.result);
+    let by = split.as_ref().and_then(Split::unit).filter(|name| name != USER_ID);
+    let whole = split.as_ref().map_or(Some(link.result), |split| split.whole);
+    if let Some(gives) = whole.and_then(|literal| variant(literal, flag)) {
+        return Rule { gives, by, ..rule };
     }
-    let Some(mut parts) = parts(link.result, flag) else {
+    let Some(mut parts) = split.filter(|split| split.whole.is_none()).and_then(|split| parts(&split, flag))
+    else {
         return Rule { custom: Some(compact(link.result.text())), ..rule };
     };
     if parts.len() > 1 && parts.last().map(|part| &part.gives) == flag.otherwise.as_ref() {
         parts.pop();
     }
     let Part { share, gives } = parts.remove(0);
-    let hashed = hashed(link.result);
-    let by = hashed.map(|value| {
-        // The usual form joins the flag's key and one attribute.
-        let joined =
-            operation(value).filter(|(name, _)| name == "cat").map_or(vec![value], |(_, parts)| parts);
-        let names: Vec<_> =
-            joined.into_iter().filter_map(variable).filter(|it| it != "$flagd.flagKey").collect();
-        if let [name] = &names[..] { name.clone() } else { "an expression".to_owned() }
-    });
-    Rule { share, gives, also: parts, by: by.filter(|name| name != USER_ID), ..rule }
-}
-
-/// A share of 100 % that keeps its hashed expression, so that a lower share selects the same users as before.
-/// The variant comes first in an `or`, because a `fractional` alone leaves out users who lack the hashed attribute.
-struct FullShare<'a> {
-    variant: Node<'a>,
-    split: Node<'a>,
-}
-
-impl<'a> FullShare<'a> {
-    fn read(result: Node<'a>) -> Option<Self> {
-        let (_, arguments) = operation(result).filter(|(name, _)| name == "or")?;
-        let [variant, split] = arguments[..] else { return None };
-        let is_truthy = !variant.string()?.is_empty();
-        (is_truthy && split.member("fractional").is_some()).then_some(Self { variant, split })
-    }
-
-    fn write(variant: &str, hashed: Node<'_>) -> String {
-        let variant = quoted(variant);
-        format!(r#"{{"or":[{variant},{{"fractional":[{},[{variant},100]]}}]}}"#, hashed.text())
-    }
-}
-
-/// The expression whose value a `fractional` hashes.
-fn hashed(result: Node<'_>) -> Option<Node<'_>> {
-    let split = FullShare::read(result).map_or(result, |full| full.split);
-    let (_, arguments) = operation(split).filter(|(name, _)| name == "fractional")?;
-    arguments.first().copied().filter(|first| first.kind() == json::Kind::Object)
+    Rule { share, gives, also: parts, by, ..rule }
 }
 
 /// The buckets of a `fractional`, in hundredths of a percent. `None` if that would hide one.
-fn parts(result: Node<'_>, flag: &Flag) -> Option<Vec<Part>> {
-    let (_, arguments) = operation(result).filter(|(name, _)| name == "fractional")?;
+fn parts(split: &Split<'_>, flag: &Flag) -> Option<Vec<Part>> {
     let bucket = |bucket: &Node<'_>| match bucket.items()[..] {
         [name] => Some((variant(name, flag)?, 1)),
         [name, weight] => Some((variant(name, flag)?, u64::from(weight.text().parse::<u32>().ok()?))),
         _ => None,
     };
-    let buckets = arguments.iter().skip(usize::from(hashed(result).is_some())).map(bucket);
-    let buckets: Vec<_> = buckets.collect::<Option<_>>()?;
+    let buckets: Vec<_> = split.buckets.iter().map(bucket).collect::<Option<_>>()?;
     let total: u64 = buckets.iter().map(|(_, weight)| weight).sum();
     if !(1..=i32::MAX as u64).contains(&total) {
         return None;
@@ -302,7 +293,7 @@ fn write_chain(writing: &Writing<'_>) -> Option<String> {
         let keeps_rest = new.otherwise == old.otherwise || pair.new.rest() == 0.0;
         let result = match link {
             Some(link) if pair.keeps_result() && keeps_rest => link.result.text().to_owned(),
-            _ => write_result(pair.new, link.and_then(|link| hashed(link.result)), new.otherwise.as_deref()),
+            _ => write_result(pair.new, link.and_then(|link| Split::read(link.result)), new),
         };
         let is_end = position + 1 == writing.rules.len() && pair.new.conditions.is_empty();
         if !is_end || !result.starts_with('{') {
@@ -320,30 +311,61 @@ fn write_chain(writing: &Writing<'_>) -> Option<String> {
     Some(format!(r#"{{"if":{}}}"#, list(arguments)))
 }
 
-fn write_result(rule: &Rule, hashed: Option<Node<'_>>, otherwise: Option<&str>) -> String {
+/// A stored split keeps its seed, and so its users.
+fn write_result(rule: &Rule, stored: Option<Split<'_>>, flag: &Flag) -> String {
     if let Some(custom) = &rule.custom {
         return custom.clone();
-    } else if rule.share == 100.0 && rule.also.is_empty() {
-        return hashed.map_or_else(|| quoted(&rule.gives), |hashed| FullShare::write(&rule.gives, hashed));
+    }
+    let is_whole = rule.share == 100.0 && rule.also.is_empty();
+    let seed = match stored {
+        Some(split) => split.seed.map(|seed| seed.text().to_owned()),
+        None if is_whole && rule.by.is_none() => return quoted(&rule.gives),
+        None => Some(split::common_seed(rule.by.as_deref().unwrap_or(USER_ID), &flag.name)),
+    };
+    if is_whole {
+        return split::write_whole(seed.as_deref(), &rule.gives);
     }
     // The rule's own part comes first, so that its users keep it when it grows.
     let mut parts = rule.parts();
-    if let Some(otherwise) = otherwise
+    if let Some(otherwise) = &flag.otherwise
         && rule.rest() > 0.0
     {
         parts.push(Part { share: rule.rest(), gives: otherwise.into() });
     }
     let scale = if parts.iter().all(|part| part.share.fract() == 0.0) { 1.0 } else { 100.0 };
-    let buckets =
-        parts.iter().map(|part| format!("[{},{}]", quoted(&part.gives), (part.share * scale).round() as u32));
-    format!(r#"{{"fractional":{}}}"#, list(hashed.map(|it| it.text().to_owned()).into_iter().chain(buckets)))
+    let bucket = |part: &Part| format!("[{},{}]", quoted(&part.gives), (part.share * scale).round() as u32);
+    let buckets: Vec<_> = parts.iter().map(bucket).collect();
+    split::write(seed.as_deref(), buckets.iter().map(String::as_str))
 }
 
-fn adopt(of_type: Type, copy: Node<'_>, stored: Node<'_>, _: &[Option<usize>]) -> String {
+/// The targeting of a copy, in which each split has the seed of its stored counterpart unless it goes by something else.
+fn with_seeds_of(copy: Node<'_>, stored: Node<'_>, pairs: &[Option<usize>]) -> Option<String> {
+    let targeting = unstopped(copy)?;
+    let (Some(new), Some(old)) = (read_flag("", copy), read_flag("", stored)) else {
+        return Some(targeting.text().to_owned());
+    };
+    let (stored_links, _) = chain(unstopped(stored), &old);
+    let (links, _) = chain(Some(targeting), &new);
+    let results = links.iter().zip(&new.rules).zip(pairs).filter_map(|((link, rule), pair)| {
+        let seed = Split::read(stored_links.get((*pair)?)?.result)?.seed.map(Node::text);
+        let result = match Split::read(link.result) {
+            _ if rule.custom.is_some() || link.is_implied => return None,
+            Some(_) if rule.by != old.rules[(*pair)?].by => return None,
+            Some(split) if split.whole.is_none() => {
+                split::write(seed, split.buckets.iter().map(|it| it.text()))
+            }
+            Some(_) | None => split::write_whole(seed, &rule.gives),
+        };
+        Some((link.result, result))
+    });
+    Some(splice(targeting.text(), results))
+}
+
+fn adopt(of_type: Type, copy: Node<'_>, stored: Node<'_>, pairs: &[Option<usize>]) -> String {
     if of_type == Type::Evaluator {
         return copy.text().to_owned();
     }
-    let targeting = unstopped(copy).map(|it| it.text().to_owned());
+    let targeting = with_seeds_of(copy, stored, pairs);
     let [metadata, stored_metadata] =
         [copy, stored].map(|it| it.member("metadata").unwrap_or(Node::of("{}")));
     let metadata = set(metadata.text(), as_in(stored_metadata, &["flagSetId"]));

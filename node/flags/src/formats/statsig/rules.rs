@@ -13,6 +13,7 @@ use crate::rule_model::grammar::{
     Grammar, OFF, ON, Pair, Source, Writing, as_in, compact, detail, is_version, items, list, list_of_texts,
     salt, set, text, word,
 };
+use crate::rule_model::vocabulary::Vocabulary;
 use crate::rule_model::{Abilities, Flag, Kind, Rule, State, Test, ValueType, Variant};
 
 pub(super) static GRAMMAR: Grammar = Grammar {
@@ -43,6 +44,13 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         max_targets: None,
         max_segment_rules: None,
     },
+    vocabulary: Vocabulary {
+        user_id: USER_ID,
+        foreign_ids: &["userId", "targetingKey"],
+        custom_prefixes: &["custom.", "privateAttributes."],
+        further_ids: Some(conditions::CUSTOM_IDS),
+        booleans: &[],
+    },
     read,
     id,
     blank,
@@ -57,6 +65,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     fits: |_, text| is_version(text, 1..=4),
     restate,
     segment_needs_condition: false,
+    ignores_case: true,
 };
 
 const USER_ID: &str = "userID";
@@ -292,7 +301,10 @@ fn write_rule(writing: &Writing<'_>, pair: &Pair<'_>, position: usize) -> String
         (_, None) => {
             // The stored text counts, so that a seed that is used again gives another id.
             let id = salt(writing.seed, writing.node.text(), &position.to_string());
-            format!(r#"{{"name":"{id}","id":"{id}","salt":"{id}","idType":{}}}"#, quoted(&unit))
+            format!(
+                r#"{{"name":"{id}","id":"{id}","salt":"{id}","idType":{}}}"#,
+                quoted(rule.by.as_deref().unwrap_or(&unit))
+            )
         }
     };
     let mut members = Vec::new();

@@ -11,6 +11,7 @@ use crate::rule_model::grammar::{
     Grammar, Pair, Renumbering, Source, Writing, as_in, compact, condition, detail, is_version, items, list,
     list_of_texts, set, text, texts, word,
 };
+use crate::rule_model::vocabulary::Vocabulary;
 use crate::rule_model::{Abilities, Flag, Kind, Rule, State, Takes, Test, ValueType};
 
 pub(super) static GRAMMAR: Grammar = Grammar {
@@ -29,6 +30,14 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         max_targets: Some(1),
         max_segment_rules: Some(1),
     },
+    vocabulary: Vocabulary {
+        user_id: "userId",
+        foreign_ids: &["userID", "targetingKey"],
+        custom_prefixes: &["properties."],
+        further_ids: None,
+        // SDKs compare the text of a boolean, which has a capital in Python.
+        booleans: &[["true", "false"], ["True", "False"]],
+    },
     read,
     id,
     blank,
@@ -44,6 +53,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     fits: |takes, text| if takes == Takes::Time { is_time(text) } else { is_version(text, 3..=3) },
     restate: |_, new| new,
     segment_needs_condition: true,
+    ignores_case: false,
 };
 
 const STRATEGIES: &str = "strategies";
@@ -106,6 +116,13 @@ fn read(source: &Source<'_>) -> Option<Flag> {
     flag.facts.detail = ["variants", "dependencies"].map(|key| detail(source.member(key))).join(",");
     if !items(source.member("variants")).is_empty() || flag.rules.iter().any(|rule| !rule.detail.is_empty()) {
         flag.notes.push("Users who get on may also get a variant, which only the JSON shows.".to_owned());
+    }
+    // Even at 100 %, SDKs leave out the users who lack what the percentage goes by.
+    if let Some(Rule { by: Some(unit), share: 100.0, conditions, .. }) = flag.rules.last()
+        && conditions.is_empty()
+        && unit != "random"
+    {
+        flag.facts.caveat = format!(", if {} is set", word(unit));
     }
     read_dependencies(source, &mut flag);
     if source.member("enabled").is_none_or(|enabled| enabled.text() != "true") {
@@ -239,7 +256,8 @@ fn write_rule(pair: &Pair<'_>, feature: &str) -> String {
         if key.is_none() {
             members.push(("name", Some(quoted("flexibleRollout"))));
             changes.push(("userIds", None));
-            let defaults = [("stickiness", "default"), ("groupId", feature)].into_iter();
+            let defaults =
+                [("stickiness", rule.by.as_deref().unwrap_or("default")), ("groupId", feature)].into_iter();
             let missing = defaults.filter(|(key, _)| parameters.member(key).is_none());
             changes.extend(missing.map(|(key, value)| (key, Some(quoted(value)))));
         }

@@ -119,7 +119,7 @@ impl Flag {
         Share::of(&self.rules, self.users).map_err(|why| {
             let (id, word) = (&self.id, shell_word(&self.id));
             let edit = format!(
-                "edit it on the flags page, or with `meridian flag get {at} {word}` and `meridian flag set`"
+                "repeat the conditions of one rule in `meridian flag rule add {at} {word} --share PERCENT`, or edit it on the flags page"
             );
             if self.users == Users::EveryoneElse {
                 return CommandError::local(format!(

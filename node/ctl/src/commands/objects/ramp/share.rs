@@ -45,10 +45,12 @@ impl Share {
         if items(&rules["rules"]).iter().any(|rule| !rule["group_share"].is_null()) {
             return Err("it is an experiment");
         }
-        let flag = match users {
-            _ if items(&rules["rules"]).is_empty() => with_first_rule(rules)?,
-            Users::EveryoneElse => with_rule_for_everyone_else(rules)?,
-            Users::OfRule => rules.clone(),
+        let mut rules = rules.clone();
+        let lists = take_lists(&mut rules);
+        let mut flag = match users {
+            _ if items(&rules["rules"]).is_empty() => with_first_rule(&rules)?,
+            Users::EveryoneElse => with_rule_for_everyone_else(&rules)?,
+            Users::OfRule => rules,
         };
         let all = items(&flag["rules"]);
         let position = all.len() - 1;
@@ -74,14 +76,16 @@ impl Share {
         }
         let is_reversed = unlaunched == Some(first);
         let launched = if is_reversed { second } else { first }.to_owned();
+        let position = lists.len() + position;
+        flag["rules"] = [&lists, all].concat().into();
         Ok(Self { flag, position, is_reversed, launched })
     }
 
     /// The conditions of the rule that has the share, such as `country is DE`. `None` if it has none.
     pub(super) fn condition(&self) -> Option<String> {
-        let conditions = items(&self.flag["rules"][self.position]["conditions"]);
-        let clauses: Vec<_> = conditions.iter().filter_map(|it| it["sentence"].as_str()).collect();
-        (!conditions.is_empty()).then(|| clauses.join(" and "))
+        let rule = &self.flag["rules"][self.position];
+        let clauses: Vec<_> = conditions(rule).filter_map(|it| it["sentence"].as_str()).collect();
+        has_condition(rule).then(|| clauses.join(" and "))
     }
 
     pub(super) fn percent(&self) -> f64 {
@@ -112,6 +116,17 @@ impl Share {
 
 const NO_DEFAULT: &str = "it has no default for the other users";
 const NO_SAFE_VALUE: &str = "no meridianSafeValue says which of its values is the new one";
+
+/// Takes out the leading rules of `flag allow` and `flag deny`, whose users a ramp leaves alone. A flag whose only
+/// rule lets a list in keeps that rule, because a ramp that is repeated must not reach all other users.
+fn take_lists(flag: &mut Value) -> Vec<Value> {
+    if matches!(items(&flag["rules"]), [only] if only["gives"] != flag["otherwise"]) {
+        return Vec::new();
+    }
+    let Some(rules) = flag["rules"].as_array_mut() else { return Vec::new() };
+    let count = rules.iter().take_while(|rule| rule["is_list"] == true).count();
+    rules.drain(..count).collect()
+}
 
 /// Turns the default of a flag without rules into a rule at 0 % or 100 %.
 fn with_first_rule(rules: &Value) -> Result<Value, &'static str> {
@@ -144,13 +159,12 @@ fn with_rule_for_everyone_else(rules: &Value) -> Result<Value, &'static str> {
 
 /// Refuses a rule whose author may have meant to leave out users that a later rule would reach.
 fn must_be_plain(rule: &Value, can_exclude: bool) -> Result<(), &'static str> {
-    let conditions = items(&rule["conditions"]);
     let is_negated =
         |it: &Value| it["negated"] == true || NEGATIONS.iter().any(|name| it["operator"] == *name);
     let percent = percent_of(rule);
-    if !rule["custom"].is_null() || conditions.iter().any(|it| it["kind"] == "custom") {
+    if !rule["custom"].is_null() || conditions(rule).any(|it| it["kind"] == "custom") {
         Err("it has a custom rule or condition, which may be meant to leave users out")
-    } else if conditions.iter().any(is_negated) {
+    } else if conditions(rule).any(is_negated) {
         Err("it has a negated condition, and everyone else would include the users that this leaves out")
     } else if percent == 0.0 && !can_exclude {
         Err(
@@ -206,7 +220,12 @@ fn unlaunched_variant(flag: &Value) -> Option<&Value> {
 }
 
 fn has_condition(rule: &Value) -> bool {
-    !items(&rule["conditions"]).is_empty()
+    conditions(rule).next().is_some()
+}
+
+/// Without the guards, which the leader gives to each rule that needs them.
+fn conditions(rule: &Value) -> impl Iterator<Item = &Value> {
+    items(&rule["conditions"]).iter().filter(|condition| condition["is_guard"] != true)
 }
 
 fn items(list: &Value) -> &[Value] {

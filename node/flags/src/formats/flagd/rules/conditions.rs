@@ -3,7 +3,7 @@
 use std::borrow::Cow;
 use std::collections::HashSet;
 
-use super::GRAMMAR;
+use super::{GRAMMAR, USER_ID};
 use crate::json::text::quoted;
 use crate::json::{Kind, Node};
 use crate::objects::Type;
@@ -145,7 +145,7 @@ fn read_choices(list: Node<'_>) -> Option<Vec<String>> {
 
 /// Providers compare types too, so `2` becomes `["2",2]`. The id of a user is always a text.
 fn write_choices(attribute: &str, values: &[String]) -> String {
-    let is_id = GRAMMAR.abilities.attributes.first() == Some(&attribute);
+    let is_id = attribute == USER_ID;
     let literal = |value: &String| (!is_id && is_literal(value)).then(|| value.clone());
     list(values.iter().flat_map(|value| [Some(quoted(value)), literal(value)]).flatten())
 }

@@ -33,7 +33,7 @@ pub(super) const OPERATORS: [(Operator, &str); 21] = [
 
 const EXACT: &str = "_case_sensitive";
 const ENVIRONMENT: &str = "environment.";
-const CUSTOM_IDS: &str = "customIDs.";
+pub(super) const CUSTOM_IDS: &str = "customIDs.";
 
 /// SDKs take these from the user agent, unless the user has them.
 const OF_USER_AGENT: [&str; 4] = ["os_name", "os_version", "browser_name", "browser_version"];

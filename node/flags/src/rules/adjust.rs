@@ -1,0 +1,194 @@
+//! The daily edits of a flag. Each changes what the users that it names get, and moves no other user.
+
+use serde::Deserialize;
+
+use super::values::{self, Typed, Values};
+use super::{Refused, grammar, named_users, no_rules, read, resolve};
+use crate::objects::Index;
+use crate::rule_model::grammar::Grammar;
+use crate::rule_model::{Condition, Flag, Rule, ValueType};
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(rename_all = "snake_case", deny_unknown_fields)]
+pub enum Adjustment {
+    /// Without a value, these users get the one that the flag launches.
+    Allow {
+        users: Vec<String>,
+        value: Option<Typed>,
+    },
+    /// These users get off, or the safe value of a flag that is not a boolean.
+    Deny {
+        users: Vec<String>,
+    },
+    RemoveAllowed {
+        users: Vec<String>,
+    },
+    RemoveDenied {
+        users: Vec<String>,
+    },
+    /// Sets what users get whom no rule selects, what a stop gives, or both.
+    Value {
+        value: Option<Typed>,
+        safe_value: Option<Typed>,
+    },
+    /// Changes the rule with the same conditions instead, if there is one.
+    AddRule {
+        conditions: Vec<Condition>,
+        share: f64,
+        by: Option<String>,
+        value: Option<Typed>,
+        /// The number of a rule, from 1.
+        before: Option<usize>,
+    },
+    RemoveRule {
+        number: usize,
+    },
+}
+
+impl Adjustment {
+    /// The rules for [`write`](super::write).
+    pub fn apply(self, index: &Index, id: &str) -> Result<Flag, Refused> {
+        let grammar = grammar(index)?;
+        let mut flag = read(index, id).ok_or_else(|| no_rules(id))?;
+        let values = Values::of(index, &flag);
+        match self {
+            Self::Allow { users, value } => {
+                let variant = values.chosen_or_launched(&mut flag, value.as_ref())?;
+                named_users::add(grammar, &mut flag, &users, &variant);
+            }
+            Self::Deny { users } => {
+                let variant = values.unlaunched(&mut flag)?;
+                named_users::add(grammar, &mut flag, &users, &variant);
+            }
+            Self::RemoveAllowed { users } => {
+                let denied = values.unlaunched(&mut flag).ok();
+                named_users::take_out(grammar, &mut flag, &users, |gives| Some(gives) != denied.as_deref());
+            }
+            Self::RemoveDenied { users } => {
+                // A list of another type may give a value that is no longer the safe one.
+                let denied = (flag.value_type == ValueType::Boolean)
+                    .then(|| values.unlaunched(&mut flag))
+                    .transpose()?;
+                named_users::take_out(grammar, &mut flag, &users, |gives| {
+                    denied.as_ref().is_none_or(|it| it == gives)
+                });
+            }
+            Self::Value { value, safe_value } => {
+                if let Some(typed) = safe_value {
+                    let variant = values.variant(&mut flag, &typed)?;
+                    flag.safe_value = values::as_safe_value(grammar, &flag, &variant);
+                }
+                if let Some(typed) = value {
+                    let variant = values.variant(&mut flag, &typed)?;
+                    set_default(&mut flag, variant);
+                }
+            }
+            Self::AddRule { conditions, share, by, value, before } => {
+                let gives = values.chosen_or_launched(&mut flag, value.as_ref())?;
+                let denied = values.unlaunched(&mut flag).ok();
+                let mut rule = Rule { conditions, share, gives, by, ..Rule::default() };
+                resolve::rule(grammar, None, &mut rule, "rule")?;
+                resolve::segments(index, grammar, std::slice::from_mut(&mut rule));
+                match named_users::listed(grammar, &rule) {
+                    Some(users) if before.is_none() => {
+                        named_users::add(grammar, &mut flag, users, &rule.gives)
+                    }
+                    _ => add_rule(grammar, &mut flag, rule, before, denied.as_deref())?,
+                }
+            }
+            Self::RemoveRule { number } => {
+                let excluded = named_users::excluded(grammar, &flag, |_rule| true);
+                let removed = flag.rules.remove(position(&flag, number)?);
+                if !only_remembers_users(&removed) {
+                    named_users::exclude(grammar, &mut flag, &excluded);
+                }
+            }
+        }
+        values.drop_unused(&mut flag);
+        Ok(flag)
+    }
+}
+
+fn set_default(flag: &mut Flag, variant: String) {
+    let is_default = flag.otherwise.as_ref() == Some(&variant);
+    let is_boolean = flag.value_type == ValueType::Boolean;
+    let whole = Rule { gives: variant.clone(), ..Rule::default() };
+    match flag.rules.iter_mut().find(|rule| rule.is_for_everyone() && rule.custom.is_none()) {
+        // The rule stays, so that a later ramp selects the same users as before.
+        Some(rule)
+            if (is_boolean || rule.share == 100.0)
+                && is_default
+                && rule.gives != variant
+                && rule.also.is_empty() =>
+        {
+            rule.share = 0.0
+        }
+        Some(rule) if is_boolean || rule.rest() == 0.0 || rule.gives == variant => {
+            (rule.share, rule.gives, rule.also) = (whole.share, whole.gives, whole.also);
+        }
+        None if is_boolean && is_default => {}
+        // As a ramp does, because not every format has a default of on.
+        None if is_boolean => flag.rules.push(whole),
+        _ => flag.otherwise = Some(variant),
+    }
+}
+
+fn add_rule(
+    grammar: &Grammar,
+    flag: &mut Flag,
+    mut rule: Rule,
+    before: Option<usize>,
+    denied: Option<&str>,
+) -> Result<(), Refused> {
+    let mut place = before.map(|number| position(flag, number)).transpose()?;
+    if let Some(twin) =
+        flag.rules.iter().position(|stored| asks_no_more(stored, &rule) && asks_no_more(&rule, stored))
+    {
+        // The stored rule keeps its salt, so a larger share keeps its users.
+        let Rule { share, gives, also, custom, by, .. } = rule;
+        rule = Rule { share, gives, also, custom, by, ..flag.rules.remove(twin) };
+        place = Some(place.map_or(twin, |place| place - usize::from(twin < place)));
+    } else if grammar.abilities.falls_through
+        && let Some(idle) = flag.rules.iter().position(only_remembers_users)
+    {
+        rule.conditions.extend(flag.rules.remove(idle).conditions);
+        place = Some(idle);
+    }
+    flag.rules.insert(place.unwrap_or_else(|| usual_place(&flag.rules, &rule, denied)), rule);
+    Ok(())
+}
+
+/// As late as possible, unless a rule before it would keep its users from their value. Named users and exclusions stay first.
+fn usual_place(rules: &[Rule], new: &Rule, denied: Option<&str>) -> usize {
+    let excludes =
+        |rule: &Rule| rule.share == 100.0 && Some(&*rule.gives) == denied && !rule.is_for_everyone();
+    let is_in_the_way = |stored: &Rule| {
+        let is_partial = stored.share < 100.0 && new.share == 100.0 && !new.is_for_everyone();
+        excludes(new) || is_partial || asks_no_more(stored, new)
+    };
+    let first = rules.iter().take_while(|rule| rule.is_list || excludes(rule)).count();
+    first + rules[first..].iter().take_while(|stored| !is_in_the_way(stored)).count()
+}
+
+/// Whether it gives the flag to nobody, and exists for its guard.
+fn only_remembers_users(rule: &Rule) -> bool {
+    rule.share == 0.0 && rule.by.is_none() && !rule.conditions.is_empty() && rule.is_for_everyone()
+}
+
+/// Whether each user of `narrow` meets the conditions of `wide`.
+fn asks_no_more(wide: &Rule, narrow: &Rule) -> bool {
+    let is_asked = |condition: &Condition| narrow.conditions.iter().any(|it| it.test == condition.test);
+    wide.conditions.iter().all(|condition| condition.is_guard || is_asked(condition))
+}
+
+fn position(flag: &Flag, number: usize) -> Result<usize, Refused> {
+    let count = flag.rules.len();
+    number.checked_sub(1).filter(|position| *position < count).ok_or_else(|| {
+        Refused::at(
+            "rules",
+            format!(
+                "there is no rule {number}, because it has {count}: `meridian flag rule list` shows them"
+            ),
+        )
+    })
+}

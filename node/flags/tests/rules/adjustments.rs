@@ -1,0 +1,201 @@
+//! The daily edits, and the names and values that people type into them.
+
+use meridian_flags::edits::{self, Rewording};
+use meridian_flags::formats::{self, Options, change::Accepted};
+use meridian_flags::objects::Index;
+use meridian_flags::rules;
+use meridian_flags::stops::Stop;
+use meridian_model::Format;
+use meridian_model::queue::{Edit, EditKind};
+use serde_json::{Value, json};
+
+use crate::fixture::{FORMATS, attribute, country, edit, flagd, object, put, summary};
+
+fn send(old: &Index, kind: EditKind, name: &str, json: &Value) -> Result<Index, String> {
+    let edit = Edit { kind, json: json.to_string().into(), active: None };
+    let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
+    let made = Rewording::resolve(name, edit, &[old]).and_then(|change| {
+        let changes = [change];
+        edits::check(old, &changes, edits::edit(old, &changes)?, options)
+    });
+    made.map(|(new, _)| new).map_err(|error| format!("{error:?}"))
+}
+
+fn adjust(old: &Index, adjustment: Value) -> Index {
+    send(old, EditKind::Adjust, "f", &adjustment).unwrap()
+}
+
+fn create(format: Format, mut flag: Value) -> Result<Index, String> {
+    flag["name"] = "f".into();
+    send(&formats::empty_index(format), EditKind::Create, "f", &flag)
+}
+
+fn with_conditions(format: Format, conditions: &[Value]) -> Result<Index, String> {
+    create(format, json!({"rules": [{"conditions": conditions}]}))
+}
+
+fn said(index: &Index) -> String {
+    summary(index, &rules::find(index, "f").unwrap()).replace(" (in exactly this case)", "")
+}
+
+fn stop_value(index: &Index) -> String {
+    Stop::new(index, &rules::find(index, "f").unwrap(), None).unwrap().unwrap().value.json
+}
+
+#[test]
+fn names_of_attributes_resolve_to_those_that_sdks_send() {
+    for (format, typed, stored) in [
+        (Format::Flagd, "id", "targetingKey"),
+        (Format::Flagd, "userId", "userId"),
+        (Format::Statsig, "id", "userID"),
+        (Format::Statsig, "custom.plan", "plan"),
+        (Format::Statsig, "custom.id", "id"),
+        (Format::Unleash, "id", "userId"),
+        (Format::Unleash, "properties.plan", "plan"),
+    ] {
+        let index = with_conditions(format, &[attribute(typed, "is_none_of", &["a\r\nb\n"])]).unwrap();
+        assert_eq!(said(&index), format!("everybody whose {stored} is not a or b"));
+    }
+    for (format, typed, own) in
+        [(Format::Statsig, "userId", "userID"), (Format::Unleash, "targetingKey", "userId")]
+    {
+        let refusal = with_conditions(format, &[attribute(typed, "is_one_of", &["a"])]).unwrap_err();
+        assert!(refusal.contains(&format!("write id or {own}")), "{refusal}");
+    }
+}
+
+#[test]
+fn an_edit_keeps_the_attribute_of_a_stored_rule() {
+    let old = flagd(json!({"targeting": {"if": [{"in": [{"var": "id"}, ["a"]]}, "on"]}}));
+    let new = edit(&old, "flag/f", |flag| {
+        flag.rules[0].conditions =
+            serde_json::from_value(json!([attribute("id", "is_one_of", &["b"])])).unwrap();
+    });
+    assert_eq!(said(&new), "everybody whose id is b");
+}
+
+#[test]
+fn conditions_that_never_hold_are_refused() {
+    let age = |operator, number| attribute("age", operator, &[number]);
+    for format in FORMATS {
+        for conditions in [
+            [country("DE"), country("AT")],
+            [country("DE"), attribute("country", "is_none_of", &["DE", "AT"])],
+            [age("below", "18"), age("at_least", "18")],
+        ] {
+            assert!(with_conditions(format, &conditions).unwrap_err().contains("no user meets both"));
+        }
+        with_conditions(format, &[age("at_most", "18"), age("at_least", "18")]).unwrap();
+    }
+    let pattern = with_conditions(Format::Statsig, &[attribute("email", "matches", &["*@shop.example"])]);
+    assert!(pattern.unwrap_err().contains("not a regular expression"));
+    assert!(
+        with_conditions(Format::Flagd, &[attribute("id", "equals", &["7"])])
+            .unwrap_err()
+            .contains("never holds")
+    );
+}
+
+#[test]
+fn a_denied_user_stays_out_of_the_later_rules_of_a_feature() {
+    let mut index = adjust(&create(Format::Unleash, json!({})).unwrap(), json!({"deny": {"users": ["u-1"]}}));
+    index = adjust(&index, json!({"add_rule": {"conditions": [country("DE")], "share": 20}}));
+    // As the console and a ramp add one.
+    index = edit(&index, "feature/f", |flag| {
+        flag.rules.push(serde_json::from_value(json!({"share": 5})).unwrap())
+    });
+    assert_eq!(said(&index), "20 % in DE and whose userId is not u-1; also 5 % whose userId is not u-1");
+    for _ in 0..2 {
+        index = adjust(&index, json!({"remove_rule": {"number": 1}}));
+    }
+    index = adjust(&index, json!({"value": {"value": {"text": "on"}}}));
+    assert_eq!(said(&index), "everybody whose userId is not u-1");
+    assert_eq!(said(&adjust(&index, json!({"remove_denied": {"users": ["u-1"]}}))), "everybody");
+}
+
+#[test]
+fn an_exclusion_comes_first_and_a_repeated_rule_is_changed() {
+    for format in [Format::Flagd, Format::Statsig] {
+        let mut index = create(format, json!({"rules": [{"share": 5}]})).unwrap();
+        for adjustment in [
+            json!({"add_rule": {"conditions": [country("DE")], "share": 20}}),
+            json!({"add_rule": {"conditions": [country("NZ")], "share": 100, "value": {"text": "off"}}}),
+            json!({"add_rule": {"conditions": [country("DE")], "share": 50}}),
+        ] {
+            index = adjust(&index, adjustment);
+        }
+        assert_eq!(said(&index), "nobody in NZ; else 50 % in DE; else 5 %");
+        let unit = json!({"add_rule": {"conditions": [country("DE")], "share": 50, "by": "company"}});
+        assert!(send(&index, EditKind::Adjust, "f", &unit).unwrap_err().contains("would move its users"));
+    }
+}
+
+#[test]
+fn a_new_rule_goes_before_those_that_would_hide_it() {
+    let pro = || attribute("plan", "is_one_of", &["pro"]);
+    let mut index =
+        create(Format::Flagd, json!({"rules": [{"conditions": [country("DE")], "share": 40}]})).unwrap();
+    index = adjust(&index, json!({"add_rule": {"conditions": [pro()], "share": 100}}));
+    index = adjust(&index, json!({"add_rule": {"conditions": [pro(), country("NZ")], "share": 5}}));
+    assert_eq!(
+        said(&index),
+        "5 % whose plan is pro and in NZ; else everybody whose plan is pro; else 40 % in DE"
+    );
+}
+
+#[test]
+fn a_segment_can_leave_users_out() {
+    for format in FORMATS {
+        let segment =
+            create(format, json!({"kind": "segment", "rules": [{"conditions": [country("DE")]}]})).unwrap();
+        let denied = adjust(&segment, json!({"deny": {"users": ["u-1"]}}));
+        assert!(said(&denied).contains("u-1"));
+        assert_eq!(said(&adjust(&denied, json!({"remove_denied": {"users": ["u-1"]}}))), "everybody in DE");
+    }
+}
+
+#[test]
+fn a_misspelt_variant_is_not_served_as_a_text() {
+    let variants = json!([{"name": "old", "value": "\"acme\""}, {"name": "new", "value": "\"fast\""}]);
+    let bank = create(Format::Flagd, json!({"value_type": "text", "variants": variants, "otherwise": "old"}))
+        .unwrap();
+    let set = |text: &str| send(&bank, EditKind::Adjust, "f", &json!({"value": {"value": {"text": text}}}));
+    assert!(set("neww").unwrap_err().contains("not one of the variants old, new"));
+    assert_eq!(
+        ["new", "fast", "\"other\""].map(|text| said(&set(text).unwrap())),
+        ["\"fast\"", "\"fast\"", "\"other\""]
+    );
+}
+
+#[test]
+fn only_its_own_option_changes_what_a_stop_gives() {
+    let variants = json!([{"name": "value-1", "value": "100"}]);
+    let mut index =
+        create(Format::Flagd, json!({"value_type": "number", "variants": variants, "otherwise": "value-1"}))
+            .unwrap();
+    for number in ["200", "300", "400"] {
+        index = adjust(&index, json!({"value": {"value": {"text": number}}}));
+        assert_eq!((&*said(&index), &*stop_value(&index)), (number, "100"));
+    }
+    assert_eq!(object(&index, "flag/f")["variants"].as_object().unwrap().len(), 2);
+    index = adjust(&index, json!({"value": {"safe_value": {"text": "50"}}}));
+    assert_eq!((&*said(&index), &*stop_value(&index)), ("400", "50"));
+    for wrong in ["many", "2.5"] {
+        send(&index, EditKind::Adjust, "f", &json!({"value": {"value": {"text": wrong}}})).unwrap_err();
+    }
+}
+
+#[test]
+fn a_stored_split_keeps_its_seed_through_ramps_and_copies() {
+    let split = json!({"fractional": [["on", 10], ["off", 90]]});
+    let live = flagd(json!({"targeting": split}));
+    let ramp = |index: &Index, share| edit(index, "flag/f", |flag| flag.rules[0].share = share);
+    assert_eq!(object(&ramp(&ramp(&live, 100.0), 10.0), "flag/f")["targeting"], split);
+    for share in [50, 100] {
+        let staging = create(Format::Flagd, json!({"rules": [{"share": share}]})).unwrap();
+        let (id, json) = rules::copy(&staging, &live, &["flag/f".into()]).unwrap().changes.remove(0);
+        let copied = put(&live, &id, json).0;
+        assert!(rules::alike(&staging, &copied, &id));
+        assert_eq!(object(&ramp(&copied, 10.0), "flag/f")["targeting"], split);
+    }
+}

@@ -55,6 +55,7 @@ const ALL: &[Shipped] = &[
     shipped!("overlap"),
     shipped!("power-loss"),
     shipped!("production", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
+    shipped!("ramp", "sdks/application.py", "sdks/precheck.sh", "sdks/ramp.py", "sdks/requirements.txt"),
     shipped!("random", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
     shipped!("region-loss"),
     shipped!("rolling-restart"),

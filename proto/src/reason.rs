@@ -75,6 +75,7 @@ reasons! {
     ROLLOUT_RUNNING = "rollout-running", Log;
     TOO_MANY_OBJECTS = "too-many-objects", Node;
     UNACCEPTED_CHANGE = "unaccepted-change", Node;
+    APPROVAL_NEEDED = "approval-needed", Node;
     UNKNOWN_ENVIRONMENT = "unknown-environment", Log;
     UNKNOWN_ID_LIST = "unknown-id-list", Log;
     UNKNOWN_ISSUER = "unknown-issuer", Log;

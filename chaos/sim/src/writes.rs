@@ -1,7 +1,8 @@
 //! The model test of writes: two operators and a mirror take random steps, and a reference model judges each answer and what
 //! each region serves.
 //!
-//! Every fourth seed runs the model test of stops instead, in each format in turn. Each seed ends with that of mitigations.
+//! Every fourth seed runs the model test of stops instead, in each format in turn. Each seed ends with those of
+//! mitigations and of pending changes.
 //!
 //! To add a writer, give it a method in `operators.rs` that draws its writes. If it needs a new kind of write, add
 //! that to `words.rs`. The compiler then asks for its request in `calls.rs`, and for its rules in `model.rs`.
@@ -27,12 +28,14 @@ use crate::{Args, machine, nodes, run};
 
 mod calls;
 mod driver;
+mod exposure;
 mod flags;
 mod journal;
 mod mirror;
 mod mitigations;
 mod model;
 mod operators;
+mod pending;
 mod pins;
 mod reviews;
 mod stops;
@@ -85,6 +88,7 @@ fn play(plan: Plan, journal: Rc<RefCell<Journal>>) -> anyhow::Result<()> {
     let orders = Rc::new(RefCell::new(Vec::new()));
     let host = plan.host_of_applications(0);
     let mitigations = mitigations::run(plan.clone(), journal.clone());
+    let pending = pending::run(plan.clone(), orders.clone(), journal.clone());
     let driver = match plan.seed % 4 {
         3 => stops::run(plan.clone(), orders.clone(), journal).boxed_local(),
         _ => driver::run(plan.clone(), orders.clone(), journal).boxed_local(),
@@ -101,7 +105,8 @@ fn play(plan: Plan, journal: Rc<RefCell<Journal>>) -> anyhow::Result<()> {
     machine::make_host(host, Duration::ZERO);
     sim.client(nodes::address(host), async move {
         driver.await?;
-        Ok(mitigations.await?)
+        mitigations.await?;
+        Ok(pending.await?)
     });
 
     let mut faults = Faults::default();

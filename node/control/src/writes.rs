@@ -20,6 +20,7 @@
 //! | `pins` | asking `meridian_flags::pins` what a write does to pins and stops, and the warnings about that |
 //! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
 
+mod approvals;
 mod attempt;
 mod changes;
 mod checks;
@@ -60,8 +61,10 @@ use meridian_model::{EnvironmentRef, KeyId};
 use meridian_replication::Handle;
 pub(crate) use mirror::{Overdue, State as MirrorState, SyncStatus, must_mirror};
 pub(crate) use objects::resolve as resolve_changes;
+pub(crate) use queue::after_each;
 pub(crate) use queue::describe as describe_queued;
 pub(crate) use receipt::{Effect, GitRevert, ListChanged, Queued, Receipt, Schedule};
+pub(crate) use request::Timing;
 pub(crate) use request::{
     Author, ListChange, LostDocument, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options, Pace,
     Sender, To, What, WhenBusy, Write, check_objects, old_versions, reason, text,

@@ -258,7 +258,7 @@ impl CommandError {
                         let why = if accepts.any(|it| it.is_policy_check()) { " --reason TEXT" } else { "" };
                         (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }
-                    reason::ROLLOUT_RUNNING | reason::ROLLOUT_MOVED => (Kind::VersionConflict, String::new()),
+                    reason::ROLLOUT_RUNNING | reason::ROLLOUT_MOVED | reason::APPROVAL_NEEDED => (Kind::VersionConflict, String::new()),
                     reason::QUEUE_DROPPED => (Kind::RolloutEnded, String::new()),
                     reason::REVERTED_BEFORE => (Kind::DocumentRefused, String::new()),
                     reason::LIFETIME_OVER => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),

@@ -3,6 +3,7 @@
 use std::convert::Infallible;
 use std::time::Duration;
 
+use chrono::DateTime;
 use clap::Args;
 use meridian_client::Secret;
 use meridian_client::proto::bounds::{MAX_OVERLAP_MS, MAX_TEXT_BYTES};
@@ -54,6 +55,17 @@ impl Validity {
 /// Converts an optional flag to a protobuf string, where empty means unset.
 pub(crate) fn or_empty(value: Option<impl ToString>) -> String {
     value.map(|value| value.to_string()).unwrap_or_default()
+}
+
+/// Unix milliseconds. A time without an offset is refused, because its zone would be a guess.
+pub(crate) fn moment(text: &str) -> Result<u64, &'static str> {
+    let parsed =
+        DateTime::parse_from_rfc3339(text).or_else(|_| DateTime::parse_from_str(text, "%Y-%m-%dT%H:%M%#z"));
+    let time_ms = parsed
+        .ok()
+        .and_then(|time| u64::try_from(time.timestamp_millis()).ok())
+        .filter(|time_ms| *time_ms > 0);
+    time_ms.ok_or("write a time with Z or an offset, such as 2027-03-01T09:00Z or 2027-03-01T09:00+01:00")
 }
 
 pub(crate) fn node_id() -> clap::builder::RangedU64ValueParser {

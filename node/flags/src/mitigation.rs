@@ -14,7 +14,9 @@ use crate::formats::safe_value;
 use crate::json::{Kind, Node};
 use crate::objects::{Id, Index, Object, SafeValue, changed_ids, differs_in_value, nested, switch};
 use crate::rule_model::grammar::compact;
+use crate::rule_model::{Reach, State};
 use crate::rules;
+use crate::stop_values::{is_group_of_users, may_launch_another};
 use crate::stops::{Stop, is_inverted, is_running_experiment};
 
 /// The text that a [`Compass`] compares, because an abort waits for it. Further rules are not classified.
@@ -45,6 +47,35 @@ pub fn known_safe_value(index: &Index, id: &Id) -> Option<String> {
     let stop = Stop::new(index, id, None).ok()??;
     let is_known = stop.is_declared || stop.value.json == "false" && !is_inverted(index, id);
     is_known.then_some(stop.value.json)
+}
+
+/// Whether a change provably gives each user their old value or the known safe one, in every flag. Unlike a mitigation,
+/// it trusts no guess and no named value, because it lets one person skip an approval.
+pub fn is_safer(old: &Index, new: &Index) -> bool {
+    let compass = Compass::new(&[]);
+    old.format() == new.format()
+        && changed_ids(old, new).iter().all(|changed| {
+            let id = &changed.id;
+            let was_boolean = old.get(id).is_none() || is_safe_when_off(old, id);
+            was_boolean && is_for_nobody(new, id)
+                || known_safe_value(old, id).is_some_and(|safe| {
+                    known_safe_value(new, id).as_ref() == Some(&safe)
+                        && compass.direction(old, new, id) == Direction::Mitigation
+                        && !may_launch_another(old, id, &safe)
+                })
+        })
+}
+
+/// Whether its rules apply, and give all users its known safe value false. A switch that is off could hide any rules.
+fn is_for_nobody(index: &Index, id: &Id) -> bool {
+    is_safe_when_off(index, id)
+        && rules::brief(index, id)
+            .is_some_and(|it| it.state == State::Active && it.reach == Some(Reach::Nobody))
+}
+
+/// Whether switching this flag off gives all users its known safe value, and launches no other flag.
+pub fn is_safe_when_off(index: &Index, id: &Id) -> bool {
+    known_safe_value(index, id).as_deref() == Some("false") && !may_launch_another(index, id, "false")
 }
 
 impl<'a> Compass<'a> {
@@ -164,11 +195,6 @@ fn likely_safe_value(index: &Index, flag: &Object) -> Option<String> {
         None if !is_group_of_users(flag) => Some(Stop::new(index, &flag.id, None).ok()??.value.json),
         known => known,
     }
-}
-
-/// Such a gate has no safe value, because rules also use it to keep users out.
-pub(crate) fn is_group_of_users(object: &Object) -> bool {
-    ["segment", "holdout"].contains(&&*object.kind)
 }
 
 /// The members and items of plain JSON that may be flags, or hold some.

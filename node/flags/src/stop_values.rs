@@ -6,7 +6,6 @@ use std::fmt;
 use meridian_model::pin::Numbered;
 
 use crate::json::Node;
-use crate::mitigation::is_group_of_users;
 use crate::objects::{Connection, Id, Index, Object, ObjectError, SAFE_VALUE, SafeValue, why_no_flag};
 use crate::pins::held;
 use crate::rules;
@@ -128,4 +127,9 @@ pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
         }
     }
     true
+}
+
+/// Such a gate has no safe value, because rules also use it to keep users out.
+pub(crate) fn is_group_of_users(object: &Object) -> bool {
+    ["segment", "holdout"].contains(&&*object.kind)
 }

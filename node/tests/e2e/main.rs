@@ -12,6 +12,7 @@
 
 mod admin_routes;
 mod agent;
+mod approvals;
 mod audit;
 mod bad_input;
 mod bench;
@@ -81,6 +82,7 @@ mod rollout_checks;
 mod rollout_guards;
 mod rollouts;
 mod safe_defaults;
+mod schedules;
 mod scopes;
 mod scripted_nodes;
 mod secrets;

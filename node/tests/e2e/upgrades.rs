@@ -69,6 +69,28 @@ fn inverted_stop_below_state_version_5_is_refused_until_the_upgrade_is_finished(
 }
 
 #[test]
+fn approvals_schedules_and_ramps_wait_for_the_end_of_the_upgrade() {
+    let cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "8")]);
+    for line in [
+        "project create shop",
+        "env create shop/live",
+        "flag create shop/live cart --format flagd",
+        "flag ramp shop/live cart 5",
+    ] {
+        run(&cluster, line).ok();
+    }
+    for line in [
+        "env set shop/live --approvals on",
+        "operator create lead --role publisher --approver",
+        "flag ramp shop/live cart 10,50 --bake 1s --run true",
+        &format!("flag disable shop/live cart --at {}", crate::schedules::in_seconds(60)),
+    ] {
+        let refused = run(&cluster, line);
+        assert!(refused.code != 0 && refused.stderr.contains("state version 9"), "{refused:#?}");
+    }
+}
+
+#[test]
 fn finish_before_the_roll_fails() {
     let mut cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "5")]);
     run(&cluster, "project create shop").ok();

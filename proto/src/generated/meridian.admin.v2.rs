@@ -155,9 +155,38 @@ pub struct ListChange {
     #[prost(bool, tag = "6")]
     pub delete: bool,
 }
+/// When the steps of a change happen. Each time lies within the next 30 days.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Timing {
+    /// 0: as soon as possible.
+    #[prost(uint64, tag = "1")]
+    pub not_before_ms: u64,
+    /// For a change that only switches flags on: when to switch them off again. 0: never.
+    #[prost(uint64, tag = "2")]
+    pub until_ms: u64,
+    /// For an edit of one flag, which is its first step. It takes no times.
+    #[prost(message, optional, tag = "3")]
+    pub ramp: ::core::option::Option<Ramp>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Ramp {
+    /// In percent: the share before the first step, and that after each step.
+    #[prost(double, repeated, tag = "1")]
+    pub shares: ::prost::alloc::vec::Vec<f64>,
+    /// The steps after the first, each as in `Edit.adjust`. A ramp with a check repeats its last step, so that it is checked too.
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub adjustments: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "3")]
+    pub bake_ms: u64,
+    /// The name of the check that each step needs. Empty: none.
+    #[prost(string, tag = "4")]
+    pub check: ::prost::alloc::string::String,
+}
 /// An option that does not apply to a write is refused.
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Options {
     /// ORIGIN_APPLY for a document, a list or an abort that comes from files. It makes the files the environment's source.
     /// Other writes leave it unspecified.
@@ -203,6 +232,9 @@ pub struct Options {
     /// Fills `WriteResponse.descriptions` for a document. An older node ignores this, so it leaves `needs` as it is.
     #[prost(bool, tag = "16")]
     pub with_descriptions: bool,
+    /// Revision 5. Makes a change of objects an entry of the queue, also while no rollout runs.
+    #[prost(message, optional, tag = "17")]
+    pub timing: ::core::option::Option<Timing>,
     /// Makes a document or a list the write of a mirror. It then takes only `message`, and a document needs `expect_version`.
     #[prost(message, optional, tag = "20")]
     pub mirror: ::core::option::Option<MirrorOptions>,
@@ -464,7 +496,7 @@ pub struct Schedule {
     pub blocks_for_ms: u64,
 }
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Queued {
     /// The version of the rollout that the change waits for.
     #[prost(uint64, tag = "1")]
@@ -479,6 +511,9 @@ pub struct Queued {
     /// refused as `queue-dropped`.
     #[prost(string, tag = "4")]
     pub ticket: ::prost::alloc::string::String,
+    /// Revision 5. The entry. Its number is 0 in a dry run. Absent if it has left the queue already.
+    #[prost(message, optional, tag = "5")]
+    pub change: ::core::option::Option<QueuedChange>,
 }
 /// A pin says that an operator or a guard took a value away on purpose.
 #[non_exhaustive]
@@ -800,6 +835,9 @@ pub struct TryUserRequest {
     /// Unpublished changes to try too.
     #[prost(message, optional, tag = "6")]
     pub changes: ::core::option::Option<Objects>,
+    /// Revision 5. Tries the version of that time, or for a future time the newest one with the queued steps that are due by then.
+    #[prost(uint64, tag = "7")]
+    pub at_ms: u64,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -813,6 +851,9 @@ pub struct TryUserResponse {
     pub changed: ::core::option::Option<Trial>,
     #[prost(message, optional, tag = "4")]
     pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
+    /// What the answer for `at_ms` takes for granted.
+    #[prost(string, repeated, tag = "5")]
+    pub assumptions: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -882,6 +923,9 @@ pub struct ListEnvironmentsRequest {
     pub project: ::prost::alloc::string::String,
     #[prost(string, tag = "3")]
     pub environment: ::prost::alloc::string::String,
+    /// Revision 5. With an environment: the number of a queued change whose steps the response describes.
+    #[prost(uint64, tag = "10")]
+    pub describe_queued: u64,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -928,9 +972,17 @@ pub struct Environment {
     /// It refuses new versions after a restore or a recovery, until a `Reconciliation`.
     #[prost(bool, tag = "22")]
     pub locked: bool,
+    /// Revision 5.
+    #[prost(bool, tag = "23")]
+    pub needs_approvals: bool,
+    /// The changes that have left the queue without a release in the last week. Only if the request names the environment.
+    #[prost(message, repeated, tag = "24")]
+    pub dropped: ::prost::alloc::vec::Vec<QueuedChange>,
+    #[prost(uint32, tag = "25")]
+    pub dropped_count: u32,
 }
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct QueuedChange {
     /// The objects that it changes.
     #[prost(string, repeated, tag = "1")]
@@ -942,12 +994,70 @@ pub struct QueuedChange {
     pub message: ::prost::alloc::string::String,
     #[prost(uint64, tag = "4")]
     pub time_ms: u64,
-    /// It waits for `Amend.resume_queue`, because its rollout did not finish or the cluster was restored.
+    /// It waits for `Amend.resume_queue`.
     #[prost(bool, tag = "5")]
     pub is_paused: bool,
     /// See `Queued.ticket`.
     #[prost(string, tag = "6")]
     pub ticket: ::prost::alloc::string::String,
+    /// Revision 5, as are the next fields. It is never used again in the environment.
+    #[prost(uint64, tag = "7")]
+    pub number: u64,
+    #[prost(enumeration = "Wait", tag = "8")]
+    pub wait: i32,
+    /// When the wait for a time or for a bake ends. 0 if that is not known.
+    #[prost(uint64, tag = "9")]
+    pub wait_ends_ms: u64,
+    /// Why it is paused or was dropped, and when.
+    #[prost(string, tag = "10")]
+    pub why: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "11")]
+    pub halted_ms: u64,
+    /// Empty unless it has an approval.
+    #[prost(string, tag = "12")]
+    pub approved_by: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "13")]
+    pub steps_done: u32,
+    /// Those that are left.
+    #[prost(message, repeated, tag = "14")]
+    pub steps: ::prost::alloc::vec::Vec<QueuedStep>,
+    /// Without its adjustments.
+    #[prost(message, optional, tag = "15")]
+    pub ramp: ::core::option::Option<Ramp>,
+    /// The options with which it overrides the policy, a check or a pin, in words.
+    #[prost(string, tag = "16")]
+    pub overrides: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct QueuedStep {
+    /// 0 unless it has a time.
+    #[prost(uint64, tag = "1")]
+    pub not_before_ms: u64,
+    /// Who gets what before and after it, for each object. Only for `ListEnvironmentsRequest.describe_queued`.
+    #[prost(message, repeated, tag = "2")]
+    pub consequences: ::prost::alloc::vec::Vec<Consequence>,
+}
+/// Says that the check of a ramp has passed.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PassRamp {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    /// As the ramp was when the run of the check began.
+    #[prost(uint32, tag = "2")]
+    pub steps_done: u32,
+    #[prost(bool, tag = "3")]
+    pub has_baked: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetApprovals {
+    #[prost(bool, tag = "1")]
+    pub is_on: bool,
+    /// Turns them on although some flags cannot be stopped without a value, which then takes an admin.
+    #[prost(bool, tag = "2")]
+    pub accept_unknown_values: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -979,7 +1089,7 @@ pub struct AmendRequest {
     /// A name that is not pinned or queued is refused as `unknown-object`.
     #[prost(
         oneof = "amend_request::Amendment",
-        tags = "10, 12, 13, 25, 32, 33, 34, 35, 36"
+        tags = "10, 12, 13, 25, 32, 33, 34, 35, 36, 37, 38, 39, 40"
     )]
     pub amendment: ::core::option::Option<amend_request::Amendment>,
 }
@@ -1013,6 +1123,16 @@ pub mod amend_request {
         /// Revision 3. Needs an admin, and raises the state version to 6. From 2 to 1,000. Drops the older releases for good.
         #[prost(uint32, tag = "36")]
         SetKeptReleases(u32),
+        /// Revision 5, as are the next fields. Each needs state version 9. This one needs an admin.
+        #[prost(message, tag = "37")]
+        SetApprovals(super::SetApprovals),
+        /// The number of a queued change. Needs an admin or an approver who is not its author.
+        #[prost(uint64, tag = "38")]
+        Approve(u64),
+        #[prost(bool, tag = "39")]
+        PauseQueue(bool),
+        #[prost(message, tag = "40")]
+        PassRamp(super::PassRamp),
     }
 }
 #[non_exhaustive]
@@ -1559,6 +1679,9 @@ pub struct IssueTokenRequest {
     /// rotation extends a token that expires. A leader of 0.6.0 assumes it.
     #[prost(bool, tag = "8")]
     pub renewable: bool,
+    /// Revision 5. For a publisher.
+    #[prost(enumeration = "ApprovalRight", tag = "9")]
+    pub approvals: i32,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1581,6 +1704,8 @@ pub struct DescribedOperator {
     /// The scopes that a person's token reads, or `*` for the whole cluster. Empty if it reads only those of its role.
     #[prost(string, repeated, tag = "8")]
     pub reads: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(enumeration = "ApprovalRight", tag = "9")]
+    pub approvals: i32,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1788,6 +1913,9 @@ pub struct IssuerRule {
     pub projects: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "6")]
     pub policy_only: bool,
+    /// Revision 5.
+    #[prost(enumeration = "ApprovalRight", tag = "7")]
+    pub approvals: i32,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2313,6 +2441,47 @@ impl PinEffect {
         }
     }
 }
+/// The first thing that the next step of a queued change waits for.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Wait {
+    /// For nothing but a running rollout.
+    Unspecified = 0,
+    Resume = 1,
+    Approval = 2,
+    Time = 3,
+    Bake = 4,
+    Check = 5,
+}
+impl Wait {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "WAIT_UNSPECIFIED",
+            Self::Resume => "WAIT_RESUME",
+            Self::Approval => "WAIT_APPROVAL",
+            Self::Time => "WAIT_TIME",
+            Self::Bake => "WAIT_BAKE",
+            Self::Check => "WAIT_CHECK",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "WAIT_UNSPECIFIED" => Some(Self::Unspecified),
+            "WAIT_RESUME" => Some(Self::Resume),
+            "WAIT_APPROVAL" => Some(Self::Approval),
+            "WAIT_TIME" => Some(Self::Time),
+            "WAIT_BAKE" => Some(Self::Bake),
+            "WAIT_CHECK" => Some(Self::Check),
+            _ => None,
+        }
+    }
+}
 /// What a wait is for.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2430,6 +2599,39 @@ impl KeyKind {
             "KEY_KIND_CANARY" => Some(Self::Canary),
             "KEY_KIND_JOB" => Some(Self::Job),
             "KEY_KIND_PUBLIC" => Some(Self::Public),
+            _ => None,
+        }
+    }
+}
+/// What a publisher may do where changes need an approval.
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum ApprovalRight {
+    Unspecified = 0,
+    /// It may approve the changes of others.
+    Approves = 1,
+    /// Its own changes need no approval.
+    Skips = 2,
+}
+impl ApprovalRight {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "APPROVAL_RIGHT_UNSPECIFIED",
+            Self::Approves => "APPROVAL_RIGHT_APPROVES",
+            Self::Skips => "APPROVAL_RIGHT_SKIPS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "APPROVAL_RIGHT_UNSPECIFIED" => Some(Self::Unspecified),
+            "APPROVAL_RIGHT_APPROVES" => Some(Self::Approves),
+            "APPROVAL_RIGHT_SKIPS" => Some(Self::Skips),
             _ => None,
         }
     }

@@ -296,6 +296,11 @@ pub struct Facts {
     pub publications: ::prost::alloc::vec::Vec<Publication>,
     #[prost(uint64, repeated, tag = "21")]
     pub leaving_pins: ::prost::alloc::vec::Vec<u64>,
+    /// From state version 9 on.
+    #[prost(message, optional, tag = "22")]
+    pub cleared: ::core::option::Option<facts::Cleared>,
+    #[prost(message, optional, tag = "23")]
+    pub step: ::core::option::Option<facts::Step>,
 }
 /// Nested message and enum types in `Facts`.
 pub mod facts {
@@ -305,6 +310,21 @@ pub mod facts {
         pub counter: u64,
         #[prost(uint64, optional, tag = "2")]
         pub rollout: ::core::option::Option<u64>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Cleared {
+        #[prost(uint32, tag = "1")]
+        pub clearance: u32,
+        #[prost(uint64, tag = "2")]
+        pub head: u64,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Step {
+        #[prost(uint32, tag = "1")]
+        pub steps_done: u32,
+        /// Empty for an object that the document lacks.
+        #[prost(bytes = "bytes", repeated, tag = "2")]
+        pub digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
     }
 }
 /// See `model::published::Publication`.
@@ -462,6 +482,11 @@ pub struct QueuedChange {
     pub time_ms: u64,
     #[prost(bool, tag = "9")]
     pub is_paused: bool,
+    /// From state version 9 on, as is the next field. Absent: it waits only for a rollout.
+    #[prost(message, optional, tag = "10")]
+    pub plan: ::core::option::Option<Plan>,
+    #[prost(message, optional, tag = "11")]
+    pub halt: ::core::option::Option<Halt>,
 }
 /// Nested message and enum types in `QueuedChange`.
 pub mod queued_change {
@@ -511,6 +536,136 @@ pub mod queued_change {
         pub active: ::core::option::Option<bool>,
     }
 }
+/// See `model::queue::plan::Plan`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Plan {
+    #[prost(message, optional, tag = "4")]
+    pub start: ::core::option::Option<plan::Start>,
+    #[prost(message, repeated, tag = "5")]
+    pub later: ::prost::alloc::vec::Vec<plan::Step>,
+    #[prost(uint32, tag = "6")]
+    pub steps_done: u32,
+    #[prost(message, optional, tag = "7")]
+    pub ramp: ::core::option::Option<plan::Ramp>,
+    #[prost(bool, tag = "8")]
+    pub is_now: bool,
+    #[prost(oneof = "plan::Approval", tags = "1, 2, 3")]
+    pub approval: ::core::option::Option<plan::Approval>,
+}
+/// Nested message and enum types in `Plan`.
+pub mod plan {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Given {
+        #[prost(string, tag = "1")]
+        pub by: ::prost::alloc::string::String,
+        #[prost(string, tag = "2")]
+        pub principal: ::prost::alloc::string::String,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Start {
+        /// Absent: as soon as possible.
+        #[prost(oneof = "start::Start", tags = "1, 2, 3")]
+        pub start: ::core::option::Option<start::Start>,
+    }
+    /// Nested message and enum types in `Start`.
+    pub mod start {
+        /// Absent: as soon as possible.
+        #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+        pub enum Start {
+            #[prost(uint64, tag = "1")]
+            AtMs(u64),
+            #[prost(bool, tag = "2")]
+            Baked(bool),
+            #[prost(uint64, tag = "3")]
+            ClosingMs(u64),
+        }
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Step {
+        #[prost(message, optional, tag = "1")]
+        pub start: ::core::option::Option<Start>,
+        /// Has only its change.
+        #[prost(message, optional, tag = "2")]
+        pub object: ::core::option::Option<super::queued_change::Object>,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Pass {
+        #[prost(uint64, tag = "1")]
+        pub time_ms: u64,
+        #[prost(bool, tag = "2")]
+        pub has_baked: bool,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Ramp {
+        #[prost(uint32, repeated, tag = "1")]
+        pub shares: ::prost::alloc::vec::Vec<u32>,
+        #[prost(uint64, tag = "2")]
+        pub bake_s: u64,
+        #[prost(string, optional, tag = "3")]
+        pub check: ::core::option::Option<::prost::alloc::string::String>,
+        #[prost(uint64, optional, tag = "4")]
+        pub baked_at: ::core::option::Option<u64>,
+        #[prost(message, optional, tag = "5")]
+        pub pass: ::core::option::Option<Pass>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Approval {
+        #[prost(bool, tag = "1")]
+        Wanted(bool),
+        #[prost(message, tag = "2")]
+        Given(Given),
+        #[prost(bool, tag = "3")]
+        Waived(bool),
+    }
+}
+/// See `model::queue::plan::Halt`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Halt {
+    #[prost(string, tag = "1")]
+    pub why: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    #[prost(bool, tag = "3")]
+    pub is_dropped: bool,
+    #[prost(bool, tag = "4")]
+    pub is_automatic: bool,
+}
+/// See `model::command::PendingChange`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct PendingChange {
+    #[prost(oneof = "pending_change::Change", tags = "1, 2, 3, 4")]
+    pub change: ::core::option::Option<pending_change::Change>,
+}
+/// Nested message and enum types in `PendingChange`.
+pub mod pending_change {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Approve {
+        #[prost(uint64, tag = "1")]
+        pub number: u64,
+        #[prost(string, tag = "2")]
+        pub principal: ::prost::alloc::string::String,
+    }
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Pass {
+        #[prost(uint64, tag = "1")]
+        pub number: u64,
+        #[prost(uint32, tag = "2")]
+        pub steps_done: u32,
+        #[prost(bool, tag = "3")]
+        pub has_baked: bool,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Change {
+        #[prost(bool, tag = "1")]
+        Approvals(bool),
+        #[prost(message, tag = "2")]
+        Approve(Approve),
+        #[prost(bool, tag = "3")]
+        Pause(bool),
+        #[prost(message, tag = "4")]
+        Pass(Pass),
+    }
+}
 /// See `model::command::Amendment`.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Amend {
@@ -522,7 +677,7 @@ pub struct Amend {
     pub reason: ::prost::alloc::string::String,
     #[prost(
         oneof = "amend::Amendment",
-        tags = "4, 5, 6, 7, 8, 9, 21, 28, 29, 30, 31, 32, 33"
+        tags = "4, 5, 6, 7, 8, 9, 21, 28, 29, 30, 31, 32, 33, 34"
     )]
     pub amendment: ::core::option::Option<amend::Amendment>,
 }
@@ -564,6 +719,9 @@ pub mod amend {
         /// From state version 6 on.
         #[prost(uint32, tag = "33")]
         KeptReleases(u32),
+        /// From state version 9 on.
+        #[prost(message, tag = "34")]
+        Pending(super::PendingChange),
     }
 }
 /// See `model::rollout::Overrides`.
@@ -791,6 +949,9 @@ pub struct Narrowing {
     pub environments: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bool, tag = "2")]
     pub is_policy_only: bool,
+    /// From state version 9 on.
+    #[prost(uint32, tag = "3")]
+    pub approvals: u32,
 }
 /// Also the row of an issuer. See `model::issuer::Issuer`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1321,6 +1482,9 @@ pub struct PinningRow {
     pub last_publisher: ::core::option::Option<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "11")]
     pub mirror: ::core::option::Option<MirrorRow>,
+    /// From state version 9 on.
+    #[prost(bool, tag = "12")]
+    pub needs_approvals: bool,
 }
 /// See `model::mirror::Mirror`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -36,6 +36,7 @@ pub mod action {
         ADD_MIRROR = "add-mirror";
         ADVANCE_ROLLOUT = "advance-rollout";
         AMEND_PINS = "amend-pins";
+        APPROVE_QUEUED = "approve-queued";
         BEGIN_STAGE = "begin-stage";
         CHANGE_ID_LIST = "change-id-list";
         CLEAR_LIMIT = "clear-limit";
@@ -85,6 +86,7 @@ pub mod action {
     ROLLOUT_VERDICT = "rollout-verdict";
         ROTATE_KEY = "rotate-key";
         ROTATE_OPERATOR = "rotate-operator";
+        SET_APPROVALS = "set-approvals";
         SET_ISSUER = "set-issuer";
         SET_ISSUER_RULE = "set-issuer-rule";
         SET_KEPT_RELEASES = "set-kept-releases";
@@ -96,6 +98,7 @@ pub mod action {
         SETTLE = "settle";
         SIGN_IN = "sign-in";
         SIGN_OUT = "sign-out";
+        SKIP_APPROVAL = "skip-approval";
         SKIP_VERSIONS = "skip-versions";
         SUPERSEDE_ROLLOUT = "supersede-rollout";
         TRIM_AUDIT = "trim-audit";

@@ -3,10 +3,11 @@
 use std::collections::BTreeSet;
 
 use meridian_proto::formats::{
-    CREDENTIALS_STATE_VERSION, HISTORY_STATE_VERSION, NO_HISTORY_STATE_VERSION, RESUME_STATE_VERSION,
+    CREDENTIALS_STATE_VERSION, HISTORY_STATE_VERSION, NO_HISTORY_STATE_VERSION, PENDING_STATE_VERSION,
+    RESUME_STATE_VERSION,
 };
 
-use crate::credential::{KeyKind, Role, Targets};
+use crate::credential::{ApprovalRight, Grant, KeyKind, Role, Targets};
 use crate::deletion::Owner;
 use crate::document::Document;
 use crate::facts::Facts;
@@ -266,6 +267,25 @@ pub enum Amendment {
     /// Also drops the releases beyond this number.
     SetKeptReleases(u32),
     Mirror(MirrorChange),
+    Pending(PendingChange),
+}
+
+/// Needs state version 9.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PendingChange {
+    SetApprovals(bool),
+    /// The proposer checks the operator's right.
+    Approve {
+        number: u64,
+        principal: String,
+    },
+    Pause,
+    /// The check of a ramp has passed, in a run that saw this many steps done.
+    Pass {
+        number: u64,
+        steps_done: u32,
+        has_baked: bool,
+    },
 }
 
 impl Mutation {
@@ -322,8 +342,13 @@ impl Mutation {
             | Self::ListFirstTokens { .. }
             | Self::CreateOperator { is_extendable: true, .. }
             | Self::RotateOperator { moves_end: true, .. } => CREDENTIALS_STATE_VERSION,
-            Self::Amend { amendment: Amendment::Enqueue(change), .. } => {
-                change.objects.iter().map(|object| object.change.state_version()).fold(4, u32::max)
+            Self::Amend { amendment: Amendment::Enqueue(change), .. } => change.state_version(),
+            Self::Amend { amendment: Amendment::Pending(_), .. } => PENDING_STATE_VERSION,
+            Self::CreateOperator { narrowing, .. }
+            | Self::SetIssuerRule { rule: Some(Rule { grant: Grant { narrowing, .. }, .. }), .. }
+                if narrowing.approvals != ApprovalRight::None =>
+            {
+                PENDING_STATE_VERSION
             }
             Self::SetRolloutPolicy { policy: Some(policy), .. } if policy.stops_now => 7,
             Self::CreateKey { no_history: true, .. } => NO_HISTORY_STATE_VERSION,

@@ -8,7 +8,7 @@ mod grant;
 mod operator;
 mod targets;
 
-pub use grant::{Grant, GrantError, Narrowing, Scope};
+pub use grant::{ApprovalRight, Grant, GrantError, Narrowing, Scope};
 pub use operator::{Operator, OperatorNameError, Role, parse_operator_name};
 pub use targets::{Targets, TargetsError};
 

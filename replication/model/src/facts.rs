@@ -5,9 +5,10 @@ use std::sync::Arc;
 use meridian_proto::documents::Id;
 
 use crate::bounds::{MAX_CHANGED_IDS, MAX_CHANGED_IDS_BYTES};
-use crate::ids::Version;
+use crate::ids::{Digest, Version};
 use crate::pin::Pin;
 use crate::published::Publication;
+use crate::queue::plan::Clearance;
 
 /// A release records this many stops and resumes, which is as many as an answer describes.
 pub const MAX_ACTIONS: usize = 20;
@@ -42,6 +43,25 @@ pub struct Facts {
     pub publications: Vec<Publication>,
     /// The numbers of the stops that end when the running rollout is done.
     pub leaving_pins: Vec<u64>,
+    /// From state version 9 on, as is the next field. Set while the environment needs approvals.
+    pub cleared: Option<Cleared>,
+    /// For the only queued change that the write takes, if that has later steps.
+    pub step: Option<TakenStep>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Cleared {
+    pub clearance: Clearance,
+    /// The newest version when the leader judged the write.
+    pub head: Version,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct TakenStep {
+    /// The steps before this one.
+    pub steps_done: u32,
+    /// The value of each object after it.
+    pub digests: Vec<Option<Digest>>,
 }
 
 impl Facts {
@@ -62,6 +82,8 @@ impl Facts {
             fingerprint: None,
             publications: Vec::new(),
             leaving_pins: Vec::new(),
+            cleared: None,
+            step: None,
         }
     }
 }

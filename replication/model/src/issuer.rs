@@ -43,11 +43,12 @@ pub struct Rule {
 
 impl Rule {
     fn rank(&self) -> u8 {
+        let narrowing = &self.grant.narrowing;
         match self.grant.role {
             Role::Edge | Role::Reader => 0,
-            Role::Publisher if self.grant.narrowing.is_policy_only => 1,
-            Role::Publisher => 2,
-            Role::Admin => 3,
+            // Each combination has a rank of its own, so that no right spreads to the scopes of another rule.
+            Role::Publisher => 1 + 2 * narrowing.approvals as u8 + u8::from(!narrowing.is_policy_only),
+            Role::Admin => u8::MAX,
         }
     }
 }
@@ -96,6 +97,7 @@ impl SignIn {
         let mut reading = Grant::join(&self.rules.values().map(|rule| &rule.grant).collect::<Vec<_>>())?;
         reading.role = Role::Reader;
         reading.narrowing.is_policy_only = false;
+        reading.narrowing.approvals = Default::default();
         (reading.scopes() != self.grant()?.scopes()).then_some(reading)
     }
 

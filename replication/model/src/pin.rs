@@ -120,6 +120,8 @@ pub struct Pinning {
     pub mode: PinMode,
     pub last_publisher: Option<String>,
     pub mirror: Option<Mirror>,
+    /// From state version 9 on.
+    pub needs_approvals: bool,
 }
 
 /// A setting of the releases up to 0.6.0. The numbers are stored.

@@ -1,9 +1,12 @@
-//! Changes of objects that wait for the end of a rollout. The leader then makes one release of them.
+//! Changes of objects that wait: for the end of a rollout, and for what their [`Plan`] says. The leader then releases them.
+
+pub mod plan;
 
 use bytes::Bytes;
 use meridian_proto::documents::Id;
 use meridian_proto::formats::{PENDING_STATE_VERSION, PINS_STATE_VERSION};
 
+use self::plan::{Halt, Plan};
 use crate::ids::{Digest, KeyHash, RequestId, Version};
 use crate::rollout::Overrides;
 
@@ -19,8 +22,11 @@ pub struct QueuedChange {
     pub overrides: Overrides,
     /// The log sets it.
     pub time_ms: u64,
-    /// Its rollout did not finish, or the cluster was restored. The leader decides whether it waits for an operator.
+    /// It waits for an operator to resume the queue.
     pub is_paused: bool,
+    pub plan: Plan,
+    /// From state version 9 on. A dropped change keeps its row for a week, and is no longer in the queue.
+    pub halt: Option<Halt>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -87,11 +93,20 @@ impl EditKind {
 }
 
 impl ObjectChange {
-    /// The state version that a queue needs for it.
-    pub fn state_version(&self) -> u32 {
+    fn size_bytes(&self) -> usize {
         match self {
-            Self::Edit(Edit { kind: EditKind::Adjust, .. }) => PENDING_STATE_VERSION,
-            _ => PINS_STATE_VERSION,
+            Self::Put(json) | Self::Merge(json) | Self::Edit(Edit { json, .. }) => json.len(),
+            Self::Stop(Some(value)) => value.len(),
+            Self::Switch(_) | Self::Stop(None) | Self::Resume | Self::Delete | Self::AsInVersion(_) => 0,
+        }
+    }
+
+    /// The same kind of change, for the record of a dropped one.
+    pub(crate) fn forget_content(&mut self) {
+        if let Self::Put(json) | Self::Merge(json) | Self::Edit(Edit { json, .. }) = self
+            && !is_deletion(json)
+        {
+            *json = Bytes::new();
         }
     }
 
@@ -128,6 +143,21 @@ impl ObjectChange {
 }
 
 impl QueuedChange {
+    pub fn is_dropped(&self) -> bool {
+        self.halt.as_ref().is_some_and(|halt| halt.is_dropped)
+    }
+
+    pub fn state_version(&self) -> u32 {
+        let is_adjustment = |object: &QueuedObject| {
+            matches!(object.change, ObjectChange::Edit(Edit { kind: EditKind::Adjust, .. }))
+        };
+        if !self.plan.is_plain() || self.objects.iter().any(is_adjustment) {
+            PENDING_STATE_VERSION
+        } else {
+            PINS_STATE_VERSION
+        }
+    }
+
     /// Only a leader of 0.6.0 queues such a change.
     pub fn only_stops(&self) -> bool {
         self.objects.iter().all(|object| object.change.is_stop())
@@ -138,17 +168,9 @@ impl QueuedChange {
         /// Hashes, numbers, tags and the names of accepted checks.
         const FIXED_BYTES: usize = 512;
         const OBJECT_BYTES: usize = 64;
-        let objects = self.objects.iter().map(|QueuedObject { id, change, .. }| match change {
-            ObjectChange::Put(json) | ObjectChange::Merge(json) | ObjectChange::Edit(Edit { json, .. }) => {
-                OBJECT_BYTES + id.len() + json.len()
-            }
-            ObjectChange::Stop(Some(value)) => OBJECT_BYTES + id.len() + value.len(),
-            ObjectChange::Switch(_)
-            | ObjectChange::Stop(None)
-            | ObjectChange::Resume
-            | ObjectChange::Delete
-            | ObjectChange::AsInVersion(_) => OBJECT_BYTES + id.len(),
-        });
+        let objects = self.objects.iter().map(|it| OBJECT_BYTES + it.id.len() + it.change.size_bytes());
+        let objects =
+            objects.chain(self.plan.later.iter().map(|step| OBJECT_BYTES + step.change.size_bytes()));
         FIXED_BYTES
             + self.by.len()
             + self.message.len()

@@ -250,7 +250,7 @@ impl Overrides {
     }
 
     /// The text for the audit, which is hashed state.
-    pub(crate) fn describe(&self) -> String {
+    pub fn describe(&self) -> String {
         let parts = [
             self.replace.then(|| "replace".to_owned()),
             self.again.then(|| "again".to_owned()),

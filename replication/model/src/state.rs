@@ -30,6 +30,7 @@ mod issuers;
 mod keys;
 mod mirrors;
 mod pins;
+mod plans;
 mod policies;
 mod projects;
 mod publish;
@@ -287,7 +288,7 @@ impl State {
                 self.pause_rollouts(&by, changes);
                 self.pause_mirrors(time_ms, changes);
                 for at in self.directory.queues() {
-                    self.pause_queue(&at, true, changes);
+                    self.hold_queue(&at, "the cluster was restored or recovered", changes);
                 }
                 Ok(self.skip_versions(floor, changes))
             }

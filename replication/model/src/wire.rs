@@ -20,6 +20,7 @@ mod grants;
 mod id_lists;
 mod issuers;
 mod outcomes;
+mod plans;
 mod rollouts;
 mod rows;
 

@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 use super::operators::OPERATORS;
 use super::words::{
-    Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, OBJECTS, PIPELINE, PRICE, Pace, SWITCH, Seen,
-    Ticket, Values, What, Write,
+    APPROVER, Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, OBJECTS, PIPELINE, PRICE, Pace, SWITCH,
+    Seen, Ticket, Values, What, Write,
 };
 use crate::nodes::{ADMIN, TOKEN, address, endpoint};
 use crate::plan::Plan;
@@ -76,7 +76,7 @@ impl Calls {
             application: client(SECRET, 0..1)?,
             operators: OPERATORS
                 .into_iter()
-                .chain([MIRROR, PIPELINE])
+                .chain([MIRROR, PIPELINE, APPROVER])
                 .map(operator)
                 .collect::<Result<_>>()?,
             regions: (0..plan.nodes()).map(|node| client(TOKEN, node..node + 1)).collect::<Result<_>>()?,
@@ -84,9 +84,13 @@ impl Calls {
         })
     }
 
+    pub(super) fn in_environment(plan: &Plan, environment: &'static str) -> Result<Self> {
+        Ok(Self { environment, ..Self::new(plan)? })
+    }
+
     /// For a cluster that is prepared.
     pub(super) async fn in_new_environment(plan: &Plan, environment: &'static str) -> Result<Self> {
-        let calls = Self { environment, ..Self::new(plan)? };
+        let calls = Self::in_environment(plan, environment)?;
         calls.create_environment().await?;
         Ok(calls)
     }
@@ -150,7 +154,7 @@ impl Calls {
             ..Default::default()
         };
         self.admin.create_key(key).await?;
-        for name in OPERATORS.into_iter().chain([MIRROR, PIPELINE]) {
+        for name in OPERATORS.into_iter().chain([MIRROR, PIPELINE, APPROVER]) {
             let role = v1::Role::Publisher.into();
             let operator = v1::CreateOperatorRequest {
                 name: name.into(),
@@ -161,6 +165,9 @@ impl Calls {
             let mut request = v2::IssueTokenRequest::default();
             request.base = Some(operator);
             request.policy_only = name == PIPELINE;
+            if name == APPROVER {
+                request.set_approvals(v2::ApprovalRight::Approves);
+            }
             self.admin.issue_token(request).await?;
         }
         let stage = |node| Stage { regions: vec![plan.region_of(node).to_owned()] };
@@ -256,11 +263,15 @@ impl Calls {
     }
 
     async fn pins(&self) -> Result<Vec<v2::Pin>> {
+        Ok(self.details().await?.pins)
+    }
+
+    pub(super) async fn details(&self) -> Result<v2::Environment> {
         let mut request = v2::ListEnvironmentsRequest::default();
         request.project = PROJECT.into();
         request.environment = self.environment.into();
         let listed = patiently(|| self.regions[0].environments(request.clone())).await?;
-        Ok(listed.environments.into_iter().flat_map(|environment| environment.pins).collect())
+        Ok(listed.environments.into_iter().next().unwrap_or_default())
     }
 
     /// The stage of the running rollout.
@@ -430,15 +441,22 @@ impl Calls {
         Ok(bytes)
     }
 
-    async fn amend(&self, amendment: Amendment) -> Result<()> {
+    pub(super) async fn amend(&self, amendment: Amendment) -> Result<()> {
+        Ok(self.amend_with(&self.admin, amendment).await?)
+    }
+
+    pub(super) async fn amend_as(&self, by: &str, amendment: Amendment) -> Result<(), Error> {
+        self.amend_with(&self.operators[by], amendment).await
+    }
+
+    async fn amend_with(&self, client: &Client, amendment: Amendment) -> Result<(), Error> {
         let mut request = v2::AmendRequest::default();
         request.project = PROJECT.into();
         request.environment = self.environment.into();
         request.request_id = new_id();
         request.reason = REASON.into();
         request.amendment = Some(amendment);
-        patiently(|| self.admin.amend(request.clone())).await?;
-        Ok(())
+        patiently(|| client.amend(request.clone())).await.map(drop)
     }
 
     /// A node that has all that is committed.

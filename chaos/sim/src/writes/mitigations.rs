@@ -1,4 +1,4 @@
-//! The model test of mitigations. Its model is who is *exposed*: the users who get a flag's unsafe value from the evaluator.
+//! The model test of mitigations. Its model is the set of users who are exposed.
 //!
 //! 1. A check or an alert leaves a rollout that only takes users out of that set, and aborts one that adds a user.
 //! 2. Neither a mirror nor its rollout exposes a user that the source does not expose.
@@ -7,7 +7,6 @@
 //! 5. A stop is immediate for a policy-only token too, and nothing that was queued before it refuses it or lifts it.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 
 use anyhow::{Context as _, Result, bail, ensure};
@@ -16,13 +15,12 @@ use meridian_client::Error;
 use meridian_client::proto::admin::{ObjectChange, object_change};
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self as v2, Effect};
-use meridian_evaluation::explain::{Surroundings, try_user};
-use meridian_flags::formats;
 use meridian_model::Format;
 use meridian_model::bounds::MAX_QUEUED_CHANGES;
-use serde_json::{Map, Value, json};
+use serde_json::Value;
 
 use super::calls::{Calls, mirror_source, new_id, options_with};
+use super::exposure::{Exposed, Exposure, format_of, put, stop_or_resume, with_share};
 use super::flags::{self, FLAGS, Flag};
 use super::journal::Journal;
 use super::operators::OPERATORS;
@@ -32,12 +30,7 @@ use crate::plan::Plan;
 
 const STEPS: u64 = 40;
 const INCIDENTS: u64 = 4;
-const USERS: usize = 16;
 const SHARES: [u64; 3] = [0, 50, 100];
-const FORMATS: [Format; 3] = [Format::Statsig, Format::Flagd, Format::Unleash];
-
-/// Flags by name, each with the number of a user.
-type Exposed = BTreeSet<(&'static str, usize)>;
 
 struct Run {
     calls: Calls,
@@ -53,24 +46,24 @@ struct Run {
     regions: Vec<Exposed>,
     /// From before the running rollout.
     settled: Exposed,
-    /// By the JSON of a flag, because an evaluation is slow.
-    evaluated: BTreeMap<(Flag, String), Exposed>,
+    exposure: Exposure,
 }
 
 /// Runs on the cluster that another model test has prepared, in one environment for operators and one for a mirror.
 pub(super) async fn run(plan: Plan, journal: Rc<RefCell<Journal>>) -> Result<()> {
+    let format = format_of(plan.seed);
     for (environment, has_mirror) in [("checked", false), ("mirrored", true)] {
         let mut run = Run {
             calls: Calls::in_new_environment(&plan, environment).await?,
             journal: journal.clone(),
             random: Random(plan.seed),
-            format: FORMATS[plan.seed as usize % FORMATS.len()],
+            format,
             shares: [50; _],
             first_version: 0,
             version: 0,
             regions: Vec::new(),
             settled: Exposed::new(),
-            evaluated: BTreeMap::new(),
+            exposure: Exposure::new(format),
         };
         run.write(run.document(), Pace::Usual).await?;
         run.first_version = run.version;
@@ -174,14 +167,14 @@ impl Run {
     /// An alert's stop meets what a colleague has queued, and then the rollout ends in one of its ways.
     async fn stop_beside_queue(&mut self, flag: Flag) -> Result<()> {
         let ticket = match self.random.below(4) {
-            0 => self.queue(self.put(&[flag.name], 75)).await?,
-            1 => self.queue(self.put(&[FLAGS[1].name, flag.name], 75)).await?,
+            0 => self.queue(put(self.format, &[flag.name], 75)).await?,
+            1 => self.queue(put(self.format, &[FLAGS[1].name, flag.name], 75)).await?,
             2 => self.queue(stop_or_resume(flag, true)).await?,
             _ => {
                 for number in 1..MAX_QUEUED_CHANGES {
-                    self.queue(self.put(&[&format!("new-{number}")], 75)).await?;
+                    self.queue(put(self.format, &[&format!("new-{number}")], 75)).await?;
                 }
-                self.queue(self.put(&[flag.name], 75)).await?
+                self.queue(put(self.format, &[flag.name], 75)).await?
             }
         };
         self.stop_by_alert(flag).await?;
@@ -218,7 +211,7 @@ impl Run {
     /// Returns the ticket.
     async fn queue_correction(&mut self, flag: Flag) -> Result<String> {
         self.write(stop_or_resume(flag, false), Pace::Now).await?;
-        let ticket = self.queue(self.put(&[flag.name], 0)).await?;
+        let ticket = self.queue(put(self.format, &[flag.name], 0)).await?;
         if self.random.one_in(2) {
             self.stop_by_alert(flag).await?;
         }
@@ -282,7 +275,7 @@ impl Run {
                 self.poll().await?;
             }
         }
-        let at_source = self.exposed(self.content().as_bytes())?;
+        let at_source = self.exposure.of(self.content().as_bytes())?;
         for (stage, (before, after)) in (1..).zip(before.iter().zip(&self.regions)) {
             let wrong = after.difference(before).find(|user| !at_source.contains(user));
             ensure!(
@@ -341,27 +334,11 @@ impl Run {
     async fn look(&mut self) -> Result<()> {
         let served = self.calls.served().await?;
         self.version = served[0].release.version;
-        self.regions = served.iter().map(|config| self.exposed(&config.document)).collect::<Result<_>>()?;
+        self.regions =
+            served.iter().map(|config| self.exposure.of(&config.document)).collect::<Result<_>>()?;
         let counts: Vec<_> = self.regions.iter().map(Exposed::len).collect();
         self.journal.borrow_mut().note(format!("  = version {}, exposed {counts:?}", self.version));
         Ok(())
-    }
-
-    fn exposed(&mut self, document: &[u8]) -> Result<Exposed> {
-        let index = formats::index(self.format, document.to_vec().into())?;
-        let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
-        let mut exposed = Exposed::new();
-        for flag in FLAGS {
-            let is_exposed = |number: &usize| {
-                let user = Map::from_iter([("id".to_owned(), json!(format!("user-{number}")))]);
-                let tried = try_user(&index, &flags::id(self.format, flag.name), &user, &surroundings);
-                tried.ok().and_then(|tried| tried.value?.as_bool()) != Some(flag.safe_value)
-            };
-            let users = || (0..USERS).filter(is_exposed).map(|number| (flag.name, number)).collect();
-            let json = flags::find(self.format, document, flag.name).to_string();
-            exposed.extend(self.evaluated.entry((flag, json)).or_insert_with(users).iter());
-        }
-        Ok(exposed)
     }
 
     /// Returns the position of the flag.
@@ -384,49 +361,12 @@ impl Run {
         flags::document_of(self.format, objects.collect())
     }
 
-    fn put(&self, names: &[&str], share: u64) -> What {
-        let mut objects = v2::Objects::default();
-        for name in names {
-            let change = object_change::Change::Put(self.with_share(name, share).to_string().into());
-            objects.changes.push(ObjectChange { id: flags::id(self.format, name), change: Some(change) });
-        }
-        What::Objects(objects)
-    }
-
     fn object(&self, position: usize) -> Value {
         let Flag { name, safe_value } = FLAGS[position];
-        let mut object = self.with_share(name, self.shares[position]);
+        let mut object = with_share(self.format, name, self.shares[position]);
         if safe_value {
             object["meridianSafeValue"] = true.into();
         }
         object
     }
-
-    fn with_share(&self, name: &str, share: u64) -> Value {
-        match self.format {
-            Format::Statsig => {
-                let rule = json!({"name": "r", "id": "r", "salt": "r", "passPercentage": share, "returnValue": true, "conditions": [], "idType": "userID"});
-                json!({"type": "feature_gate", "entity": "feature_gate", "salt": name, "enabled": true, "defaultValue": false, "rules": [rule], "idType": "userID"})
-            }
-            Format::Flagd => json!({
-                "state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off",
-                "targeting": {"fractional": [["on", share], ["off", 100 - share]]},
-            }),
-            _ => {
-                let parameters =
-                    json!({"rollout": share.to_string(), "stickiness": "default", "groupId": name});
-                json!({"name": name, "enabled": true, "strategies": [{"name": "flexibleRollout", "parameters": parameters}]})
-            }
-        }
-    }
-}
-
-fn stop_or_resume(flag: Flag, resume: bool) -> What {
-    let mut edit = v2::Edit::default();
-    edit.id = flag.name.into();
-    edit.resume = resume;
-    edit.active = (!resume).then_some(false);
-    let mut objects = v2::Objects::default();
-    objects.edits = vec![edit];
-    What::Objects(objects)
 }

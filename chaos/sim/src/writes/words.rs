@@ -25,6 +25,9 @@ pub(super) const MIRROR: &str = "mirror";
 /// Has a policy-only token.
 pub(super) const PIPELINE: &str = "pipeline";
 
+/// May approve the changes of others.
+pub(super) const APPROVER: &str = "lead";
+
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Field {
     pub(super) object: &'static str,

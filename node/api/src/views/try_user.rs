@@ -16,6 +16,9 @@ pub struct Tried {
     pub published: Value,
     pub changed: Value,
     pub freshness: Option<Freshness>,
+    /// What an answer for another time takes for granted.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub assumptions: Vec<String>,
 }
 
 impl From<TryUserResponse> for Tried {
@@ -29,6 +32,7 @@ impl From<TryUserResponse> for Tried {
             version: response.version,
             published,
             changed,
+            assumptions: response.assumptions,
             freshness: response.freshness.map(Freshness::from),
         }
     }

@@ -3,13 +3,15 @@
 //!
 //! A new token never exceeds its creator's scopes, role or validity.
 
-use meridian_model::credential::{Grant, Operator, SecretError, parse_operator_name, parse_secret};
+use meridian_model::credential::{
+    ApprovalRight, Grant, Operator, SecretError, parse_operator_name, parse_secret,
+};
 use meridian_model::{KeyHash, KeyId, Mutation, Refusal, Role};
 use meridian_proto::admin::{
     self, CreateOperatorRequest, CreateOperatorResponse, ListOperatorsResponse, RevokeOperatorRequest,
     RevokeOperatorResponse, RotateOperatorRequest, RotateOperatorResponse, WhoAmIResponse,
 };
-use meridian_proto::formats::CREDENTIALS_STATE_VERSION;
+use meridian_proto::formats::{CREDENTIALS_STATE_VERSION, PENDING_STATE_VERSION};
 use meridian_proto::reason;
 use meridian_serve::auth;
 use meridian_serve::grpc::lookup;
@@ -17,12 +19,14 @@ use tonic::{Code, Status};
 
 use super::caller::Caller;
 use super::change::{overlap, validity_after_rotation};
+use crate::writes::{Conflict, WriteError};
 use crate::{status, wire};
 
 /// What `meridian.admin.v1` cannot ask of a new token.
 #[derive(Clone, Copy, Default)]
 pub(super) struct Terms {
     pub(super) is_policy_only: bool,
+    pub(super) approvals: ApprovalRight,
     pub(super) renewal: Renewal,
 }
 
@@ -41,6 +45,14 @@ pub(super) fn who_am_i(caller: &Caller) -> WhoAmIResponse {
     WhoAmIResponse { operator: Some(operator) }
 }
 
+/// Such a right would otherwise raise the state version, and so end the way back from an upgrade.
+pub(super) fn must_know_right(caller: &Caller, right: ApprovalRight) -> Result<(), Status> {
+    if right != ApprovalRight::None && caller.view()?.directory.state_version() < PENDING_STATE_VERSION {
+        return Err(WriteError::from(Conflict::PlansOff).into());
+    }
+    Ok(())
+}
+
 pub(super) async fn create_operator(
     caller: &Caller,
     request: CreateOperatorRequest,
@@ -53,7 +65,9 @@ pub(super) async fn create_operator(
         Status::invalid_argument("role is unknown to this node: use reader, publisher, admin or edge")
     })?;
     let Grant { role, projects, narrowing } = Grant::parse(role, &request.projects, terms.is_policy_only)
+        .and_then(|grant| grant.with_approvals(terms.approvals))
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
+    must_know_right(caller, narrowing.approvals)?;
     let (hash, prefix) = new_secret(caller, parse_secret(&request.token))?;
     let valid_for_ms = caller.validity_to_give(&hash, request.valid_for_ms)?;
     if terms.renewal == Renewal::Nobody && valid_for_ms.is_none() {

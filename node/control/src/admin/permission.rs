@@ -171,7 +171,7 @@ table! {
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     AmendRequest => |AmendRequest { project, environment, amendment, .. }| match amendment {
         Some(Amendment::SetLargeDocuments(_)) => Environment(Admin, project, environment),
-        Some(Amendment::SetKeptReleases(_)) => Environment(Admin, project, environment),
+        Some(Amendment::SetKeptReleases(_) | Amendment::SetApprovals(_)) => Environment(Admin, project, environment),
         Some(Amendment::AddMirror(_) | Amendment::RemoveMirror(_)) => Environment(Admin, project, environment),
         Some(Amendment::PauseMirror(_)) => Override { command: "`mirror pause`", project, environment },
         Some(Amendment::ResumeMirror(_)) => Override { command: "`mirror resume`", project, environment },

@@ -3,6 +3,7 @@
 //! A monitoring system sends a body of its own, so a webhook has its action in the address.
 
 mod alert;
+mod pass;
 mod stop;
 
 use axum::Router;
@@ -42,19 +43,29 @@ async fn change(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, mut query, body } = call;
     let webhook = Webhook::of(&mut query)?;
     query
-        .finish("action, and reason and version with it; action=stop has id and value instead of version")?;
+        .finish("action, and reason and version with it; action=stop has id and value instead of version, and action=pass has check and id")?;
     let is_webhook = webhook.is_some();
     let Step { action, reason, version, stage, request_id } = match webhook {
         None => gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice::<Step>(bytes)).await?,
-        Some(Webhook { brake, reason }) => match (brake, Alert::read(body, reason).await) {
+        Some(Webhook { effect, reason }) => match (effect, Alert::read(body, reason).await) {
             (_, Err(why)) => return gateway::respond(move || json!({ "ignored": why })).await,
-            (Brake::Stop { id, value }, Ok(alert)) => {
+            (Effect::Stop { id, value }, Ok(alert)) => {
                 let answer =
                     Box::pin(stop::stop(&session, stop::Flag { project, environment, id, value }, alert))
                         .await?;
                 return gateway::respond(move || answer).await;
             }
-            (Brake::Rollout { action, version }, Ok(Alert { reason, .. })) => {
+            // A body that cannot be read may have said that the alert is resolved.
+            (Effect::Pass(_), Ok(Alert { began_ms: None, .. })) => {
+                return Err(Status::invalid_argument(
+                    "action=pass needs the body of a firing alert, with its startsAt",
+                ));
+            }
+            (Effect::Pass(asked), Ok(_)) => {
+                let answer = Box::pin(pass::pass(&session, project, environment, asked)).await?;
+                return gateway::respond(move || answer).await;
+            }
+            (Effect::Rollout { action, version }, Ok(Alert { reason, .. })) => {
                 Step { action, reason, version, stage: 0, request_id: uuid::Uuid::new_v4().to_string() }
             }
         },
@@ -105,11 +116,11 @@ fn pin_ended(message: String) -> Value {
 
 /// The parameters in the address.
 struct Webhook {
-    brake: Brake,
+    effect: Effect,
     reason: Option<String>,
 }
 
-enum Brake {
+enum Effect {
     /// Version 0 is the running rollout.
     Rollout {
         action: String,
@@ -119,26 +130,31 @@ enum Brake {
         id: String,
         value: Option<String>,
     },
+    Pass(pass::Pass),
 }
 
 impl Webhook {
     fn of(query: &mut Query) -> Result<Option<Self>, Status> {
         let Some(action) = query.text("action") else { return Ok(None) };
-        let brake = match action.as_str() {
-            "abort" | "pause" => Brake::Rollout { action, version: query.parse("version")?.unwrap_or(0) },
+        let effect = match action.as_str() {
+            "abort" | "pause" => Effect::Rollout { action, version: query.parse("version")?.unwrap_or(0) },
             "stop" => {
                 let id = query.text("id").filter(|id| !id.is_empty());
-                Brake::Stop {
+                Effect::Stop {
                     id: id
                         .ok_or_else(|| Status::invalid_argument("action=stop needs a flag: add id=NAME"))?,
                     value: query.text("value"),
                 }
             }
+            "pass" => match (query.text("check"), query.text("id")) {
+                (Some(check), Some(id)) => Effect::Pass(pass::Pass { check, id }),
+                _ => return Err(Status::invalid_argument("action=pass needs check=NAME and id=FLAG")),
+            },
             _ => {
-                let text = "the action in the address is stop, abort or pause, which are safe to repeat: put others into the body";
+                let text = "the action in the address is stop, abort, pause or pass, which are safe to repeat: put others into the body";
                 return Err(Status::invalid_argument(text));
             }
         };
-        Ok(Some(Self { brake, reason: query.text("reason") }))
+        Ok(Some(Self { effect, reason: query.text("reason") }))
     }
 }

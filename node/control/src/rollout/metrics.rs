@@ -60,7 +60,7 @@ impl Metrics {
         registry.register("ended", help, metrics.ended.clone());
         let help = "Changes in the cluster that went to all regions immediately with --now";
         registry.register("bypassed", help, metrics.bypassed.clone());
-        let help = "Stops and aborts by checks, ramps and alerts, which this node has made as the leader";
+        let help = "Stops and aborts by checks and alerts, and queued changes that were paused or dropped automatically, on the leader";
         registry.register("interventions", help, metrics.interventions.clone());
         let help = "Webhooks of alerts that this node has received, and whose stop was refused";
         registry.register("refused_stops", help, metrics.refused_stops.clone());
@@ -88,9 +88,12 @@ impl Metrics {
         }
     }
 
-    pub(super) fn take_interventions(&self, Interventions { stops, aborts, refused_stops }: &Interventions) {
+    pub(super) fn take_interventions(
+        &self,
+        Interventions { stops, aborts, halts, refused_stops }: &Interventions,
+    ) {
         self.refused_stops.inc_by(refused_stops.swap(0, Ordering::Relaxed));
-        for (action, count) in [("stop", stops), ("abort", aborts)] {
+        for (action, count) in [("stop", stops), ("abort", aborts), ("queue_halt", halts)] {
             self.interventions.get_or_create(&[("action", action)]).inc_by(count.swap(0, Ordering::Relaxed));
         }
     }

@@ -129,6 +129,12 @@ pub(crate) enum Conflict {
          queue remove {at} ID`"
     )]
     QueueFull { at: EnvironmentRef, problem: String },
+    #[error("{at} needs a second person for this change: {}", way_to_approval(*.kind))]
+    NeedsApproval { at: EnvironmentRef, kind: super::route::Kind },
+    #[error(
+        "approvals, schedules, schemas and ramps with --bake need state version 9: run `meridian upgrade finish`"
+    )]
+    PlansOff,
     #[error(
         "{0} follows a mirror: take it out of the directory, or let an admin run `meridian mirror remove {0}`"
     )]
@@ -299,6 +305,20 @@ impl WriteError {
             | Self::Read(_)
             | Self::Barrier(_)
             | Self::Propose { .. } => false,
+        }
+    }
+}
+
+fn way_to_approval(kind: super::route::Kind) -> &'static str {
+    use super::route::Kind;
+    match kind {
+        Kind::Resume | Kind::Switch | Kind::Edit => "add --queue to ask for an approval",
+        Kind::Stop => "stop it without --value, or let an admin repeat this with --reason TEXT",
+        Kind::Rollback => {
+            "ask for one with `meridian flag rollback ENV FLAG --to N --queue`, or let an admin repeat this with --reason TEXT"
+        }
+        Kind::Document | Kind::List | Kind::Reconciliation => {
+            "change single flags with --queue, or review the file in git and send it with a token that has --skips-approval"
         }
     }
 }

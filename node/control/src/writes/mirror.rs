@@ -49,7 +49,7 @@ pub(super) async fn submit(
     for _ in 0..MAX_ATTEMPTS {
         let view = job.log.view();
         let mirror = must_mirror(&view.directory, &write.at, asked.source)?;
-        let prepared = match (SyncStatus::of_pause(&write.at, mirror), &write.what, &sent) {
+        let mut prepared = match (SyncStatus::of_pause(&write.at, mirror), &write.what, &sent) {
             (Some(pause), ..) => Prepared::nothing(&view.directory, &write.at).held(pause),
             (None, What::List(name, change), _) => {
                 list::prepare_mirrored_list(&job.on(&view), name, change).await?
@@ -63,6 +63,13 @@ pub(super) async fn submit(
             }
             (None, _, None) => return Err(WriteError::Interrupted),
         };
+        match super::approvals::clear(&job.on(&view), &mut prepared).await {
+            Err(WriteError::Conflict(conflict)) => {
+                prepared = Prepared::nothing(&view.directory, &write.at)
+                    .held(SyncStatus::new(State::Held, conflict));
+            }
+            cleared => cleared?,
+        }
         let receipt = match prepared {
             Prepared { mutation: Some(_), .. } => job.commit(prepared).await,
             Prepared { facts: Some(facts), receipt, .. }

@@ -61,7 +61,7 @@ pub(super) async fn prepare_with_lost(
     // The log records whether a write has skipped stages, or has asked to.
     let is_now =
         route == Route::Immediate && (stages.delay() || options.pace == Pace::Now || kind == Kind::Stop);
-    let waits_for = if route == Route::Queued { running } else { None };
+    let is_queued = route == Route::Queued;
     if route != Route::Immediate {
         stops::refuse_delay(attempt, changes)?;
     }
@@ -70,7 +70,7 @@ pub(super) async fn prepare_with_lost(
     {
         undo::refuse_restore(attempt, rollout, changes).await?;
     }
-    if !is_now && waits_for.is_none() {
+    if !is_now && !is_queued {
         directory.must_be_idle(at)?;
     }
 
@@ -79,7 +79,7 @@ pub(super) async fn prepare_with_lost(
     let bases = Bases {
         newest,
         settled: if is_now { settled } else { None },
-        is_queued: waits_for.is_some(),
+        is_queued,
         compared: options.based_on,
         lost,
         ..Bases::default()
@@ -87,7 +87,7 @@ pub(super) async fn prepare_with_lost(
     let derived = derive(attempt, changes, format, bases, attempt.pins().all()).await?;
     resumes::refuse_ahead_of_mirror(attempt, &derived)?;
     let draft = &derived.draft;
-    if waits_for.is_some() {
+    if is_queued {
         must_not_be_queued(attempt, &derived)?;
         if derived.changes.contains(&ObjectChange::Resume) && !attempt.pins().has_resumes() {
             return Err(
@@ -95,13 +95,14 @@ pub(super) async fn prepare_with_lost(
             );
         }
     }
-    resumes::refuse_ahead_of_queue(attempt, &derived, waits_for.is_some())?;
+    resumes::refuse_ahead_of_queue(attempt, &derived, is_queued)?;
     // After a restore, clients may hold lost versions, which only a new version replaces.
     // A resume that changes nothing in the newest document still has to wait, because an abort would change that.
-    let has_waiting_resume = waits_for.is_some() && derived.changes.contains(&ObjectChange::Resume);
+    let has_waiting_resume = is_queued && derived.changes.contains(&ObjectChange::Resume);
     if draft.changed.is_empty()
         && !has_waiting_resume
-        && (waits_for.is_some() || !environment.is_cut_anywhere())
+        && options.timing.is_none()
+        && (is_queued || !environment.is_cut_anywhere())
     {
         let mut receipt = Receipt::new(Effect::Unchanged, environment.head);
         receipt.revision = attempt.revision;
@@ -122,14 +123,20 @@ pub(super) async fn prepare_with_lost(
         written: if is_kill_switch { None } else { Written::objects(&draft.newest, &derived.ids) },
         ..describe(draft, newest_version)
     };
-    if let Some(rollout) = waits_for {
+    if is_queued {
         let mut receipt = describe(environment.head);
         receipt.warnings.extend(checked().await?);
-        receipt.warnings.extend(undo::warning(attempt, rollout, &derived).await?);
+        if let Some(rollout) = running {
+            receipt.warnings.extend(undo::warning(attempt, rollout, &derived).await?);
+        }
+        // The command of a ramp estimates its length by this.
+        if options.mode != Mode::Commit && options.timing.as_ref().is_some_and(|it| it.ramp.is_some()) {
+            receipt.schedule = directory.policy_of(at).map(|(_, policy)| schedule::of_objects(policy, 0, 0));
+        }
         // This also warns about pins, because the queue's release has no operator to tell.
         let facts = object_facts(attempt, &derived, &mut receipt).await?;
         let drops = facts.map(|facts| facts.drops).unwrap_or_default();
-        return enqueue(attempt, rollout, &derived, drops, receipt).await;
+        return enqueue(attempt, &derived, drops, receipt).await;
     }
 
     let pace = match &draft.settled {
@@ -184,13 +191,16 @@ pub(super) async fn prepare_with_lost(
     Ok(Prepared { mutation: Some(publish), facts, receipt })
 }
 
-/// Describes changes on the newest document, without the checks of a write.
-pub(super) async fn preview(attempt: &Attempt<'_>, changes: &[NamedChange]) -> Result<Receipt, WriteError> {
+/// Describes changes on the newest document, without the checks of a write, and returns the document with them.
+pub(super) async fn preview(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+) -> Result<(Receipt, Arc<Index>), WriteError> {
     let at = &attempt.write.at;
     let head = attempt.directory.head(at);
     let bases = Bases { newest: attempt.directory.release(at, head), ..Bases::default() };
     let derived = derive(attempt, changes, None, bases, attempt.pins().all()).await?;
-    Ok(describe(&derived.draft, head))
+    Ok((describe(&derived.draft, head), derived.draft.newest.new))
 }
 
 /// Applies the checks of a publish to each document, and returns the warnings.

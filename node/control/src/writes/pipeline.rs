@@ -25,13 +25,15 @@ use super::log::Log;
 use super::objects::prepare_objects;
 use super::objects::repeat::repeat_objects;
 use super::publish::{prepare_publish, repeat_publish};
+use super::queue::{entry_of, overtaken};
 use super::reconciliation::prepare_reconciliation;
+use super::request::Timing;
 use super::rollback::{prepare_rollback, repeat_rollback};
 use super::route::{Stages, route};
 use super::validation::{Valid, validate};
 use super::{
-    Author, Conflict, Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Receipt, Sender, Shared, To,
-    What, Write, WriteError, Writes,
+    Author, Conflict, Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Receipt, Route, Sender,
+    Shared, To, What, WhenBusy, Write, WriteError, Writes, approvals,
 };
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
@@ -210,8 +212,25 @@ impl<'a> Job<'a> {
             Validated::List(name, change) => prepare_list(attempt, name, change),
             Validated::Reconciliation(source) => Box::pin(prepare_reconciliation(attempt, *source)).await,
         }?;
-        prepared.receipt.route =
-            Some(route(kind, &self.write.options, Stages::of(&view.directory, &self.write.at)));
+        let options = &self.write.options;
+        prepared.receipt.route = Some(route(kind, options, Stages::of(&view.directory, &self.write.at)));
+        match (approvals::clear(attempt, &mut prepared).await, what) {
+            (
+                Err(WriteError::Conflict(Conflict::NeedsApproval { .. })),
+                Validated::Objects { changes, format },
+            ) if options.when_busy == WhenBusy::Queue => {
+                let mut request = self.write.clone();
+                request.options.timing = Some(Timing::default());
+                prepared =
+                    Box::pin(prepare_objects(&Attempt { write: &request, ..*attempt }, changes, *format))
+                        .await?;
+                prepared.receipt.route = Some(Route::Queued);
+            }
+            (cleared, _) => cleared?,
+        }
+        if view.directory.queue(&self.write.at).next().is_some() {
+            Box::pin(overtaken::drop_with(attempt, &mut prepared)).await?;
+        }
         Ok(prepared)
     }
 
@@ -226,7 +245,11 @@ impl<'a> Job<'a> {
             Box::pin(self.log.amend(drops)).await?;
         }
         let committed = self.log.propose(self.write.id, mutation, facts).await?;
-        self.log.complete(receipt, committed)
+        let mut receipt = self.log.complete(receipt, committed)?;
+        if receipt.entry.is_some() {
+            receipt.entry = entry_of(self.write, &self.log.view().directory);
+        }
+        Ok(receipt)
     }
 
     /// Ends a write that makes no release.

@@ -6,6 +6,7 @@ use meridian_flags::findings::Finding;
 use meridian_flags::objects::Id;
 use meridian_flags::pins::PinHit;
 use meridian_model::pin::Pin;
+use meridian_model::queue::QueuedChange;
 use meridian_model::{Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
@@ -46,6 +47,8 @@ pub(crate) struct Receipt {
     pub(crate) hold: Option<SyncStatus>,
     /// Why a rollout goes on despite an abort.
     pub(crate) ignored: Option<String>,
+    /// The queued change that the write has made, with its number. That is 0 in a dry run.
+    pub(crate) entry: Option<(u64, Arc<QueuedChange>)>,
     /// What the last step reviews. `None` for a kill switch, whose receipt waits for no review.
     pub(super) written: Option<Box<Written>>,
 }
@@ -118,6 +121,7 @@ impl Receipt {
             git_revert: None,
             hold: None,
             ignored: None,
+            entry: None,
             written: None,
         }
     }

@@ -8,6 +8,7 @@ use meridian_flags::formats::change::Accepted;
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdHashes, IdListName};
+use meridian_model::queue::plan::{Ramp, Step};
 use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::rollout::{self, Overrides, Signal};
 use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
@@ -29,6 +30,7 @@ const MAX_OBJECTS_MESSAGE_BYTES: usize = MAX_TEXT_BYTES - 128;
 /// As many as an environment has pins. Each name is compared with each pin.
 const MAX_OVER: usize = meridian_model::bounds::MAX_PINS;
 
+#[derive(Clone)]
 pub(crate) struct Write {
     pub(crate) at: EnvironmentRef,
     /// Retries carry the same id.
@@ -114,8 +116,21 @@ pub(crate) struct Options {
     pub(crate) is_automatic: bool,
     /// The leader releases changes that have waited for a rollout.
     pub(crate) is_from_queue: bool,
+    /// Those changes have an approval, or need none.
+    pub(crate) is_approved: bool,
+    /// Makes the write an entry of the queue, also while no rollout runs.
+    pub(crate) timing: Option<Timing>,
     /// Set exactly if `source` is [`Origin::Mirror`].
     pub(crate) mirror: Option<MirrorOptions>,
+}
+
+#[derive(Clone, Default)]
+pub(crate) struct Timing {
+    pub(crate) not_before_ms: Option<u64>,
+    pub(crate) until_ms: Option<u64>,
+    pub(crate) ramp: Option<Ramp>,
+    /// The steps of a ramp after its first.
+    pub(crate) later: Vec<Step>,
 }
 
 #[derive(Clone, Copy)]
@@ -242,6 +257,8 @@ impl Options {
             allow_new_environment: _,
             is_automatic: _,
             is_from_queue: _,
+            is_approved: _,
+            timing: _,
             mirror: _,
         } = self;
         [
@@ -333,7 +350,18 @@ impl Write {
         let is_objects = matches!(self.what, What::Objects { .. });
         let is_list_file = matches!(&self.what, What::List(_, change) if change.is_file());
         let is_rollback = matches!(self.what, What::Rollback(To::Previous | To::Version(_)));
+        let changes = if let What::Objects { changes, .. } = &self.what { &changes[..] } else { &[] };
+        let timing = options.timing.as_ref();
+        let only_enables = changes.iter().all(|named| named.change == ObjectChange::Switch(true));
         [
+            ("timing", timing.is_some() && (!is_objects || self.kind() == Kind::Stop)),
+            ("until", timing.is_some_and(|it| it.until_ms.is_some() && !only_enables)),
+            (
+                "ramp",
+                timing.is_some_and(|it| {
+                    it.ramp.is_some() && (changes.len() != 1 || it.not_before_ms.or(it.until_ms).is_some())
+                }),
+            ),
             (
                 "origin",
                 options.source.is_some()

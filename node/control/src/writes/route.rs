@@ -91,6 +91,7 @@ pub(super) fn classify(what: &What, options: &Options) -> Kind {
 pub(super) fn route(kind: Kind, options: &Options, stages: Stages) -> Route {
     match kind {
         Kind::Stop | Kind::Rollback | Kind::List | Kind::Reconciliation => Route::Immediate,
+        _ if options.timing.is_some() => Route::Queued,
         _ if options.pace == Pace::Now => Route::Immediate,
         Kind::Resume | Kind::Switch if stages.spare_switches => Route::Immediate,
         _ if stages.is_rolling_out && options.when_busy == WhenBusy::Queue => Route::Queued,

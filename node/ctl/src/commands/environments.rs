@@ -26,6 +26,9 @@ pub(super) fn glance_time(client: &Client) -> Duration {
     client.attempt_timeout()
 }
 
+/// An earlier node knows no approvals, schedules and ramps.
+pub(super) const PLANS_REVISION: u32 = 5;
+
 /// The lines of one kind in a brief view.
 const MAX_LINES: usize = 5;
 
@@ -41,11 +44,15 @@ pub(super) struct Environment {
     pub(super) large_documents: bool,
     #[serde(skip)]
     pub(super) kept_releases: Option<u32>,
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub(super) needs_approvals: bool,
     /// This list and the next are absent where only the counts are known.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) pins: Vec<Pin>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) queue: Vec<QueuedChange>,
+    #[serde(skip)]
+    pub(super) dropped: Vec<QueuedChange>,
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub(super) newest_stops: Vec<Pin>,
     /// With those that `newest_stops` leaves out.
@@ -61,6 +68,8 @@ impl From<admin_v2::Environment> for Environment {
             pin_count: environment.pin_count as usize,
             queued_count: environment.queued_count as usize,
             large_documents: environment.large_documents,
+            needs_approvals: environment.needs_approvals,
+            dropped: environment.dropped.into_iter().map(QueuedChange::from).collect(),
             kept_releases: (environment.kept_releases > 0).then_some(environment.kept_releases),
             pins: environment.pins.into_iter().map(Pin::from).collect(),
             stop_count: environment.newest_stops.len().max(environment.stop_count as usize),
@@ -257,8 +266,17 @@ pub(super) async fn amend(
     reason: String,
     retry: &Retry,
 ) -> Result<Environment, CommandError> {
-    let noun = if matches!(amendment, Amendment::RemoveQueued(_)) { "queue" } else { "pin" };
+    let noun = if matches!(amendment, Amendment::RemovePins(_)) { "pin" } else { "queue" };
     let mut request = AmendRequest::default();
+    if matches!(
+        amendment,
+        Amendment::SetApprovals(_)
+            | Amendment::Approve(_)
+            | Amendment::PauseQueue(_)
+            | Amendment::PassRamp(_)
+    ) {
+        request.needs = PLANS_REVISION;
+    }
     (request.project, request.environment) = at.parts();
     request.request_id = retry.id();
     request.reason = reason;

@@ -11,7 +11,7 @@ use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 use serde::Serialize;
 
-use super::operators::{Role, role_name};
+use super::operators::{Approvals, Role, describe_role, right_name, role_name};
 use crate::error::CommandError;
 use crate::exit::examples;
 use crate::flags::{Retry, up_to_a_day};
@@ -85,6 +85,8 @@ pub enum IssuerCommand {
         #[arg(long)]
         policy_only: bool,
         #[command(flatten)]
+        approvals: Approvals,
+        #[command(flatten)]
         retry: Retry,
     },
     /// List the issuers and their rules
@@ -146,13 +148,24 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
             response.warnings.iter().for_each(|warning| output.warn(warning));
             Ok(())
         }
-        IssuerCommand::Allow { issuer, rule: name, conditions, role, projects, policy_only, retry } => {
+        IssuerCommand::Allow {
+            issuer,
+            rule: name,
+            conditions,
+            role,
+            projects,
+            policy_only,
+            approvals,
+            retry,
+        } => {
             let mut rule = named_rule(&issuer, &name);
             rule.conditions = conditions;
             rule.role = admin::Role::from(role).into();
             rule.projects = projects;
             rule.policy_only = policy_only;
+            rule.set_approvals(approvals.right());
             let mut request = SetIssuerRuleRequest::default();
+            request.needs = approvals.needs();
             request.request_id = retry.id();
             request.rule = Some(rule.clone());
             client.set_issuer_rule(request).await?;
@@ -250,6 +263,8 @@ struct Rule {
     /// Each is a project or `project/environment`. Empty: all of them, and the cluster itself.
     projects: Vec<String>,
     policy_only: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approvals: Option<&'static str>,
 }
 
 #[derive(Serialize)]
@@ -261,6 +276,7 @@ struct Condition {
 impl From<pb::IssuerRule> for Rule {
     fn from(rule: pb::IssuerRule) -> Self {
         let role = role_name(rule.role());
+        let approvals = right_name(rule.approvals());
         let conditions =
             rule.conditions.into_iter().map(|it| Condition { claim: it.claim, pattern: it.pattern });
         Self {
@@ -270,6 +286,7 @@ impl From<pb::IssuerRule> for Rule {
             role,
             projects: rule.projects,
             policy_only: rule.policy_only,
+            approvals,
         }
     }
 }
@@ -284,7 +301,7 @@ impl Rule {
     }
 
     fn role(&self) -> String {
-        if self.policy_only { format!("policy-only {}", self.role) } else { self.role.to_owned() }
+        describe_role(self.role, self.policy_only, self.approvals)
     }
 
     fn scope(&self) -> String {

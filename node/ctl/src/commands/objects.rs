@@ -21,6 +21,7 @@ use meridian_client::proto::admin_v2::{Edit, Objects};
 
 pub(crate) use self::create::{SegmentCommand, segment};
 use super::rollout::status::last_rollout;
+use crate::error::{CommandError, Kind};
 use crate::exit::examples;
 use crate::flags::or_empty;
 use crate::format::DocumentFormat;
@@ -88,14 +89,15 @@ pub enum ObjectCommand {
     /// List, add and remove the rules of a flag or segment
     #[command(subcommand)]
     Rule(adjust::RuleCommand),
-    /// Set the percentage of users that get a flag, or raise it step by step while a check passes
+    /// Set the percentage of users that get a flag, or let the cluster raise it step by step while a check passes
     ///
-    /// With --run, the command exits with 13 if it has stopped the flag or someone else has changed it. --wait-for then
-    /// limits how far a step may overrun its bake time, and has no default. If the command is interrupted, run it again
-    /// to continue.
+    /// With --require, the command returns when the ramp is queued. With --run, it stays to run the check, and exits with
+    /// 13 if it has stopped the flag or someone else has changed it. --wait-for then limits how far a step may overrun its
+    /// bake time, and has no default. If the command is interrupted, the ramp waits until you run it again.
     #[command(after_help = examples!(
         "meridian flag ramp shop/live checkout 10",
         "meridian flag ramp shop/live checkout 10 --everyone-else",
+        "meridian flag ramp shop/live checkout 1,10,50,100 --bake 4h --require errors",
         "meridian flag ramp shop/live checkout 1,10,50,100 --bake 30m --run './errors.sh {share}'"
     ))]
     Ramp(ramp::Ramp),
@@ -133,9 +135,16 @@ pub enum ObjectCommand {
     /// Turn flags on. To end a kill switch, use `meridian flag resume`
     #[command(after_help = examples!(
         "meridian flag enable shop/live checkout new_search",
-        "meridian flag enable shop/live banner --queue --wait"
+        "meridian flag enable shop/live banner --queue --wait",
+        "meridian flag enable shop/live sale --at 2027-03-01T09:00+01:00 --until 2027-03-03T00:00+01:00"
     ))]
-    Enable(Named),
+    Enable {
+        #[command(flatten)]
+        named: Named,
+        /// Turn the flags off again at this time. Once they are on, that survives edits, stops and restores
+        #[arg(long, value_name = "TIME", value_parser = crate::flags::moment)]
+        until: Option<u64>,
+    },
     /// Turn flags off. In an incident use `meridian flag stop` instead, because a later publish cannot undo that
     #[command(after_help = examples!(
         "meridian flag disable shop/live checkout --message 'cart is slow'",
@@ -154,6 +163,7 @@ pub enum ObjectCommand {
     ))]
     #[command(mut_arg("now", |now| now.requires(Resettable::Reset).hide_short_help(true)))]
     #[command(mut_arg("queue", |queue| queue.hide_short_help(true)))]
+    #[command(mut_arg("at", |at| at.hide(true)))]
     Stop {
         #[command(flatten)]
         named: Named,
@@ -235,6 +245,10 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
             return change::send(client, &environment, objects, based_on, terms, output).await;
         }
         ObjectCommand::Stop { named: Named { environment, ids, terms }, value } => {
+            if terms.at.is_some() {
+                let error = CommandError::new(Kind::Usage, "a stop never waits");
+                return Err(error.hint("schedule `meridian flag disable` instead").into());
+            }
             for id in ids {
                 let mut stop = Edit::default();
                 stop.id = id;
@@ -253,7 +267,12 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
             }
             return change::send(client, &environment, objects, 0, terms, output).await;
         }
-        ObjectCommand::Enable(named) => (named, Change::Enabled(true)),
+        ObjectCommand::Enable { mut named, until } => {
+            if let Some(until_ms) = until {
+                named.terms.timing.get_or_insert_default().until_ms = until_ms;
+            }
+            (named, Change::Enabled(true))
+        }
         ObjectCommand::Disable(named) => (named, Change::Enabled(false)),
         ObjectCommand::Delete(named) => (named, Change::Delete(true)),
         ObjectCommand::Rollback { named, to } => (named, Change::AsInVersion(to)),

@@ -2,17 +2,18 @@
 
 use std::time::Duration;
 
-use clap::{Subcommand, ValueEnum};
+use clap::{Args, Subcommand, ValueEnum};
 use meridian_api::secret::Kind;
 use meridian_client::proto::admin::{
     self, CreateOperatorRequest, RevokeOperatorRequest, RotateOperatorRequest,
 };
 use meridian_client::proto::admin_v2::describe_operators_request::Selection;
-use meridian_client::proto::admin_v2::{DescribedOperator, IssueTokenRequest};
+use meridian_client::proto::admin_v2::{ApprovalRight, DescribedOperator, IssueTokenRequest};
 use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 
 use super::by_name;
+use super::environments::PLANS_REVISION;
 use super::keys::new_secret;
 use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
@@ -50,6 +51,8 @@ pub enum OperatorCommand {
         /// `pin remove`
         #[arg(long)]
         policy_only: bool,
+        #[command(flatten)]
+        approvals: Approvals,
         /// Let the holder extend the token by rotating it, and create tokens that outlast it. By default only an admin's
         /// rotation extends a token
         #[arg(long, conflicts_with = "not_renewable")]
@@ -96,6 +99,47 @@ pub enum OperatorCommand {
     },
 }
 
+#[derive(Clone, Copy, Debug, Args)]
+pub struct Approvals {
+    /// For a publisher: allow approving the changes of others
+    #[arg(long)]
+    approver: bool,
+    /// For a publisher, such as a pipeline whose changes are reviewed in git: need no approval
+    #[arg(long, conflicts_with = "approver")]
+    skips_approval: bool,
+}
+
+impl Approvals {
+    pub(super) fn right(self) -> ApprovalRight {
+        if self.approver {
+            ApprovalRight::Approves
+        } else if self.skips_approval {
+            ApprovalRight::Skips
+        } else {
+            ApprovalRight::Unspecified
+        }
+    }
+
+    pub(super) fn needs(self) -> u32 {
+        if self.right() == ApprovalRight::Unspecified { 0 } else { PLANS_REVISION }
+    }
+}
+
+/// The name of a right in JSON.
+pub(super) fn right_name(right: ApprovalRight) -> Option<&'static str> {
+    match right {
+        ApprovalRight::Approves => Some("approver"),
+        ApprovalRight::Skips => Some("skips-approval"),
+        _ => None,
+    }
+}
+
+/// A role with what sets a token apart, such as `policy-only publisher (approver)`.
+pub(super) fn describe_role(role: &str, is_policy_only: bool, approvals: Option<&str>) -> String {
+    let right = approvals.map(|right| format!(" ({right})"));
+    format!("{}{role}{}", if is_policy_only { "policy-only " } else { "" }, or_empty(right))
+}
+
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub enum Role {
     /// Read configs, their history and the status
@@ -121,10 +165,21 @@ impl From<Role> for admin::Role {
 
 pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Output) -> Result<(), Exit> {
     match command {
-        OperatorCommand::Create { name, role, projects, policy_only, renewable, not_renewable, validity } => {
+        OperatorCommand::Create {
+            name,
+            role,
+            projects,
+            policy_only,
+            approvals,
+            renewable,
+            not_renewable,
+            validity,
+        } => {
             let token = new_secret(Kind::OperatorToken)?;
             let mut request = IssueTokenRequest::default();
             request.policy_only = policy_only;
+            request.set_approvals(approvals.right());
+            request.needs = approvals.needs();
             request.renewable = renewable;
             request.not_renewable = not_renewable;
             request.base = Some(CreateOperatorRequest {
@@ -227,6 +282,8 @@ pub(crate) struct Operator {
     /// The answers to a rotation and a revocation lack this.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     policy_only: bool,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    approvals: Option<&'static str>,
     /// The answers to a rotation and a revocation lack this too.
     #[serde(skip_serializing_if = "std::ops::Not::not")]
     not_renewable: bool,
@@ -247,7 +304,7 @@ impl Operator {
     }
 
     fn role(&self) -> String {
-        if self.policy_only { format!("policy-only {}", self.role) } else { self.role.to_owned() }
+        describe_role(self.role, self.policy_only, self.approvals)
     }
 
     fn scope(&self) -> String {
@@ -285,6 +342,7 @@ impl From<admin::Operator> for Operator {
             expires_at_ms,
             configured,
             policy_only: false,
+            approvals: None,
             not_renewable: false,
             partial: false,
             reads: Vec::new(),
@@ -294,9 +352,11 @@ impl From<admin::Operator> for Operator {
 
 impl From<DescribedOperator> for Operator {
     fn from(described: DescribedOperator) -> Self {
+        let approvals = right_name(described.approvals());
         let base = described.base.unwrap_or_default().into();
         Self {
             policy_only: described.policy_only,
+            approvals,
             not_renewable: described.not_renewable,
             partial: described.is_partial,
             reads: described.reads,

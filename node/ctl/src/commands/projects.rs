@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use clap::{Subcommand, ValueEnum};
 use meridian_api::views::format_name;
 use meridian_client::proto::admin::{self, CreateEnvironmentRequest, CreateProjectRequest};
+use meridian_client::proto::admin_v2::SetApprovals;
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::bounds::MAX_RELEASES;
 use meridian_client::proto::reason;
@@ -89,6 +90,12 @@ pub enum EnvCommand {
         /// Keep only the newest N versions, from 2 to 1000. Older ones are removed immediately and permanently
         #[arg(long, value_name = "N", conflicts_with = "large_documents")]
         keep_releases: Option<u32>,
+        /// Let a change reach users only after a second person has approved it. Making things safer never needs that
+        #[arg(long, value_name = "on|off", hide_possible_values = true, conflicts_with_all = ["large_documents", "keep_releases"])]
+        approvals: Option<OnOff>,
+        /// Turn approvals on although only an admin could then stop the flags without a safe value
+        #[arg(long, requires = "approvals")]
+        accept_unknown_values: bool,
         #[command(flatten)]
         retry: Retry,
     },
@@ -183,15 +190,35 @@ pub(crate) async fn environment(client: &Client, command: EnvCommand, output: Ou
                     .map_err(|error| explain_bound(error).hint_if_missing(&at))?,
             ))
         }
-        EnvCommand::Set { environment, large_documents, keep_releases, retry } => {
+        EnvCommand::Set {
+            environment,
+            large_documents,
+            keep_releases,
+            approvals,
+            accept_unknown_values,
+            retry,
+        } => {
+            let set_approvals = approvals.map(|it| {
+                let mut asked = SetApprovals::default();
+                (asked.is_on, asked.accept_unknown_values) = (it == OnOff::On, accept_unknown_values);
+                Amendment::SetApprovals(asked)
+            });
             let large_documents = large_documents.map(|it| Amendment::SetLargeDocuments(it == OnOff::On));
-            let Some(amendment) = large_documents.or(keep_releases.map(Amendment::SetKeptReleases)) else {
+            let Some(amendment) =
+                large_documents.or(set_approvals).or(keep_releases.map(Amendment::SetKeptReleases))
+            else {
                 let listed = environments::list(client, Some(&environment)).await?.environments.pop();
                 return output
                     .show(&settings(listed.ok_or(Error::Malformed { missing: "environment" })?.into()));
             };
             let after = environments::amend(client, &environment, amendment, String::new(), &retry).await?;
-            let describe = if keep_releases.is_some() { Settings::history } else { Settings::document_size };
+            let describe = if keep_releases.is_some() {
+                Settings::history
+            } else if approvals.is_some() {
+                Settings::approvals
+            } else {
+                Settings::document_size
+            };
             output.show(&line(settings(after), move |settings, _| describe(settings)))
         }
         EnvCommand::Delete { environment, force, args } => {
@@ -299,12 +326,20 @@ struct Settings {
     environment: String,
     large_documents: bool,
     keep_releases: u32,
+    approvals: bool,
 }
 
 fn settings(after: environments::Environment) -> Settings {
-    let environments::Environment { project, environment, large_documents, kept_releases, .. } = after;
+    let environments::Environment {
+        project,
+        environment,
+        large_documents,
+        kept_releases,
+        needs_approvals,
+        ..
+    } = after;
     let keep_releases = kept_releases.unwrap_or(MAX_RELEASES as u32);
-    Settings { project, environment, large_documents, keep_releases }
+    Settings { project, environment, large_documents, keep_releases, approvals: needs_approvals }
 }
 
 impl Settings {
@@ -317,6 +352,15 @@ impl Settings {
         format!("{}/{} takes documents of up to {takes}", self.project, self.environment)
     }
 
+    fn approvals(&self) -> String {
+        let needs = if self.approvals {
+            "an approval for each change that does not make things safer"
+        } else {
+            "no approvals"
+        };
+        format!("{}/{} needs {needs}", self.project, self.environment)
+    }
+
     fn history(&self) -> String {
         let Self { project, environment, keep_releases, .. } = self;
         format!(
@@ -327,7 +371,13 @@ impl Settings {
 
 impl View for Settings {
     fn text(&self, _: u64, to: &mut dyn Write) -> io::Result<()> {
-        writeln!(to, "{}\n{}", clean(&self.document_size()), clean(&self.history()))
+        writeln!(
+            to,
+            "{}\n{}\n{}",
+            clean(&self.document_size()),
+            clean(&self.history()),
+            clean(&self.approvals())
+        )
     }
 }
 

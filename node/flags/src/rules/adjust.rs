@@ -40,6 +40,11 @@ pub enum Adjustment {
         /// The number of a rule, from 1.
         before: Option<usize>,
     },
+    /// A step of a ramp. The second part of a rule gets the other users.
+    SetShare {
+        number: usize,
+        share: f64,
+    },
     RemoveRule {
         number: usize,
     },
@@ -94,6 +99,14 @@ impl Adjustment {
                         named_users::add(grammar, &mut flag, users, &rule.gives)
                     }
                     _ => add_rule(grammar, &mut flag, rule, before, denied.as_deref())?,
+                }
+            }
+            Self::SetShare { number, share } => {
+                let position = position(&flag, number)?;
+                let rule = &mut flag.rules[position];
+                rule.share = share;
+                if let [second] = &mut rule.also[..] {
+                    second.share = ((100.0 - share) * 1e6).round() / 1e6;
                 }
             }
             Self::RemoveRule { number } => {

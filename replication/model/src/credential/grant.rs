@@ -6,18 +6,41 @@ use super::Role;
 use crate::bounds::MAX_PROJECTS_PER_OPERATOR;
 use crate::ids::{EnvironmentRef, Name, NameError};
 
-/// What a token lacks of its role in its projects. It needs state version 4 unless it is empty.
+/// How a token differs from its role in its projects. It needs state version 4 unless it is empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Narrowing {
     /// Sorted. In their projects, the role holds only in these environments. Each of their projects is among the token's.
     pub environments: Vec<EnvironmentRef>,
     /// The token cannot override a policy, a check or a pin.
     pub is_policy_only: bool,
+    pub approvals: ApprovalRight,
+}
+
+/// What a publisher may do where changes need an approval. An admin can always approve. The numbers are stored.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ApprovalRight {
+    #[default]
+    None = 0,
+    Approves = 1,
+    Skips = 2,
+}
+
+impl ApprovalRight {
+    pub const ALL: [Self; 3] = [Self::None, Self::Approves, Self::Skips];
+
+    /// The words in the audit log, which are hashed state.
+    pub fn as_str(self) -> &'static str {
+        match self {
+            Self::None => "",
+            Self::Approves => "approver",
+            Self::Skips => "skips approval",
+        }
+    }
 }
 
 impl Narrowing {
     pub fn is_empty(&self) -> bool {
-        self.environments.is_empty() && !self.is_policy_only
+        self.environments.is_empty() && !self.is_policy_only && self.approvals == ApprovalRight::None
     }
 
     /// Whether the role holds only in some environments of this project.
@@ -115,6 +138,8 @@ pub enum GrantError {
         "only a publisher can be policy-only, because an admin chooses the policy and other roles change nothing"
     )]
     PolicyOnly,
+    #[error("only a publisher can be an approver or skip approval, and an admin can always approve")]
+    Approvals,
 }
 
 impl Grant {
@@ -168,6 +193,18 @@ impl Grant {
         projects.extend(environments.iter().map(|at| at.project.clone()));
         projects.sort_unstable();
         projects.dedup();
-        Ok(Self { role, projects, narrowing: Narrowing { environments, is_policy_only } })
+        Ok(Self {
+            role,
+            projects,
+            narrowing: Narrowing { environments, is_policy_only, approvals: ApprovalRight::None },
+        })
+    }
+
+    pub fn with_approvals(mut self, right: ApprovalRight) -> Result<Self, GrantError> {
+        if self.role != Role::Publisher && right != ApprovalRight::None {
+            return Err(GrantError::Approvals);
+        }
+        self.narrowing.approvals = right;
+        Ok(self)
     }
 }

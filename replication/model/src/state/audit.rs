@@ -6,7 +6,7 @@
 use super::expiry::Credential;
 use super::{Changes, State, queue};
 use crate::audit::{self, DONE, Record, action};
-use crate::command::{Amendment, Command, Mutation};
+use crate::command::{Amendment, Command, Mutation, PendingChange};
 use crate::credential::{Grant, KeyKind, Narrowing, Operator, Role, SdkKey, Targets};
 use crate::deletion::Owner;
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
@@ -56,6 +56,17 @@ impl State {
     pub(super) fn draft_purge_record(&self, owner: &Owner, clock_ms: u64) -> Record {
         let about = self.about(&Mutation::Purge { owner: owner.clone() }).unwrap_or_default();
         Record { time_ms: clock_ms, actor: CLOCK.to_owned(), ..about }
+    }
+
+    /// Records what a tick has caused, because the tick itself has no record.
+    pub(super) fn record_by_clock(&mut self, clock_ms: u64, changes: &mut Changes) {
+        for record in std::mem::take(&mut changes.consequences) {
+            self.record(
+                Record { time_ms: clock_ms, actor: CLOCK.to_owned(), ..record },
+                &Outcome::Done,
+                changes,
+            );
+        }
     }
 
     pub(super) fn record_with_consequences(
@@ -191,7 +202,11 @@ impl State {
                 let scopes = if scopes.is_empty() { "everything" } else { &scopes };
                 let policy_only = if narrowing.is_policy_only { "policy-only " } else { "" };
                 let detail = format!("{policy_only}{role} of {scopes}");
-                plain(action::SET_ISSUER_RULE, format!("{issuer}/{name}"), joined([&conditions, &detail]))
+                plain(
+                    action::SET_ISSUER_RULE,
+                    format!("{issuer}/{name}"),
+                    joined([&conditions, &detail, narrowing.approvals.as_str()]),
+                )
             }
             Mutation::SetIssuerRule { issuer, name, rule: None } => {
                 plain(action::REMOVE_ISSUER_RULE, format!("{issuer}/{name}"), "")
@@ -283,6 +298,21 @@ impl State {
                         (action::QUEUE_CHANGE, joined([&queue::ids(change), &change.message]))
                     }
                     Amendment::RemoveQueued(names) => (action::REMOVE_QUEUED, selection(names)),
+                    Amendment::Pending(change) => match change {
+                        PendingChange::SetApprovals(is_on) => {
+                            (action::SET_APPROVALS, if *is_on { "on" } else { "off" }.to_owned())
+                        }
+                        PendingChange::Approve { number, .. } => {
+                            let ids = self.directory.queued(environment, *number).map(|it| queue::ids(it));
+                            (
+                                action::APPROVE_QUEUED,
+                                joined([&format!("change {number}"), &ids.unwrap_or_default()]),
+                            )
+                        }
+                        PendingChange::Pause => (action::PAUSE_QUEUE, String::new()),
+                        // A check reports every half minute. The step that it lets go has a record.
+                        PendingChange::Pass { .. } => return None,
+                    },
                     Amendment::ResumeQueue => (action::RESUME_QUEUE, String::new()),
                     Amendment::Mirror(change) => match change {
                         MirrorChange::Add(source) => (action::ADD_MIRROR, source.format.to_string()),
@@ -431,7 +461,13 @@ fn operator_detail(role: Role, prefix: &str, name: &str, projects: &[Name], narr
     let scopes: Vec<_> = narrowing.scopes(projects).iter().map(ToString::to_string).collect();
     let policy_only = if narrowing.is_policy_only { "policy-only" } else { "" };
     let name = audit::truncate(name.to_owned(), NAME_BYTES);
-    joined([&format!("{role} {scope}"), policy_only, &format!("{name} ({prefix}…)"), &scopes.join(", ")])
+    joined([
+        &format!("{role} {scope}"),
+        policy_only,
+        narrowing.approvals.as_str(),
+        &format!("{name} ({prefix}…)"),
+        &scopes.join(", "),
+    ])
 }
 
 fn policy_detail(policy: &Policy) -> String {

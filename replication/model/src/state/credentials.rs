@@ -202,7 +202,11 @@ impl State {
             self.drop_operator(operator, changes);
         }
         self.touch_readable(operators, changes);
-        self.drop_queued_of(operators, changes);
+        if self.directory.has_plans() {
+            self.follow_revocation(operators, changes);
+        } else {
+            self.drop_queued_of(operators, changes);
+        }
     }
 
     /// Tokens from sign-ins have bounds of their own, so that they cannot keep an administrator from making a token.

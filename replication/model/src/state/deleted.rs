@@ -168,7 +168,7 @@ impl Directory {
         rows.extend(rollouts.get(at).map(|_| RowKey::Rollout(at.clone())));
         rows.extend(self.pins(at).map(|(number, _)| RowKey::Pin(at.clone(), number)));
         rows.extend(pinnings.get(at).map(|_| RowKey::Pinning(at.clone())));
-        rows.extend(self.queue(at).map(|(number, _)| RowKey::Queued(at.clone(), number)));
+        rows.extend(self.queue_rows(at).map(|(number, _)| RowKey::Queued(at.clone(), number)));
         rows
     }
 

@@ -24,7 +24,7 @@ impl State {
         self.directory.may_delete(owner, expect_version)?;
         if let Some(at) = owner.at() {
             // After an undelete, days may have passed since these changes were wanted.
-            self.pause_queue(&at, true, changes);
+            self.hold_queue(&at, "its environment was deleted", changes);
             for (list, _) in self.directory.id_lists_of(&at) {
                 self.listed_ids.remove(list);
             }

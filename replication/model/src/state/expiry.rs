@@ -132,8 +132,10 @@ impl State {
                 directory.expiry_held_until_ms = time_ms.saturating_add(bounds::EXPIRY_HOLD_MS);
             }
             directory.set_clock(time_ms);
-            directory.ticks += u64::from(!directory.running.is_empty());
+            directory.ticks += u64::from(!directory.running.is_empty() || directory.has_ramps());
         });
+        self.tend_queues(changes);
+        self.record_by_clock(time_ms, changes);
         self.end_repeats(time_ms, changes);
         if time_ms < self.directory.expiry_held_until_ms {
             return;

@@ -4,11 +4,14 @@ use meridian_proto::documents::Id;
 use meridian_proto::formats::STOPS_STATE_VERSION;
 
 use super::fleet::By;
+use super::plans::Emergency;
 use super::{Changes, Directory, State};
+use crate::audit::action;
 use crate::command::{Amendment, Command, Mutation};
 use crate::facts::{Action, Facts, MAX_ACTIONS, Origin};
 use crate::ids::{EnvironmentRef, Version};
 use crate::outcome::{Outcome, Refusal};
+use crate::queue::plan::Clearance;
 use crate::rollout::RolloutState;
 
 impl Directory {
@@ -30,6 +33,19 @@ impl Directory {
         }
         actions
     }
+
+    /// Whether the leader has applied the rule of approvals to a command that needs it, and its verdict still holds.
+    fn is_cleared(&self, at: &EnvironmentRef, command: &Command) -> bool {
+        match (&command.mutation, command.facts.as_ref().and_then(|facts| facts.cleared)) {
+            (Mutation::Amend { .. } | Mutation::StepRollout { .. }, _) => true,
+            (_, Some(cleared))
+                if matches!(cleared.clearance, Clearance::Safer | Clearance::RecentRollback) =>
+            {
+                cleared.head == self.head(at)
+            }
+            (_, cleared) => cleared.is_some(),
+        }
+    }
 }
 
 impl State {
@@ -47,9 +63,14 @@ impl State {
         let is_overtaken = |facts: &Facts| {
             facts.changed.as_ref().is_some_and(|changed| Some(changed.compared_with) != head())
         };
+        if directory.needs_approvals(at) && !directory.is_cleared(at, command) {
+            return true;
+        }
         match (&command.mutation, &command.facts) {
             (mutation, Some(facts)) if directory.is_stale_for_mirror(at, mutation, facts) => true,
-            (Mutation::Amend { amendment: Amendment::Enqueue(_), .. }, _) => rollout().is_none(),
+            (Mutation::Amend { amendment: Amendment::Enqueue(change), .. }, _) => {
+                change.plan.is_plain() && rollout().is_none()
+            }
             // A write that changes nothing expects no version. Without this, a kill switch would pin a flag as off
             // that a publish has just switched on.
             (Mutation::Amend { amendment: Amendment::Facts, .. }, Some(facts)) if is_overtaken(facts) => true,
@@ -66,7 +87,11 @@ impl State {
                         .kept_stops
                         .iter()
                         .any(|number| !directory.pins.contains_key(&(at.clone(), *number)))
-                    || facts.takes.iter().any(|number| directory.queued(at, *number).is_none())
+                    || facts.takes.iter().any(|number| {
+                        directory
+                            .queued(at, *number)
+                            .is_none_or(|change| !directory.may_take(change, facts.step.as_ref()))
+                    })
             }
             // A new leader has not applied the raise of the state version yet.
             (Mutation::Publish { .. } | Mutation::Rollback { .. }, None) => has_pin_after(0),
@@ -79,10 +104,17 @@ impl State {
         let state = self.directory.rollout_of(at, version).map(|rollout| rollout.state);
         match state {
             Some(RolloutState::Baking | RolloutState::Paused) => {}
-            Some(RolloutState::Done) => self.end_pins_with(at, version, changes),
+            Some(RolloutState::Done) => {
+                self.end_pins_with(at, version, changes);
+                self.begin_baking(at, changes);
+            }
             Some(RolloutState::Reverted | RolloutState::Aborted | RolloutState::Superseded) | None => {
                 self.keep_pins_of(at, version, changes);
-                self.pause_queue(at, true, changes);
+                if self.directory.has_plans() {
+                    self.follow_ended_rollout(at, changes);
+                } else {
+                    self.hold_queue(at, "", changes);
+                }
             }
         }
     }
@@ -101,6 +133,13 @@ impl State {
         };
         let running = self.directory.running_rollout(at).map(|running| running.version);
         let begun = running.filter(|it| Some(*it) == version);
+        let emergency = match facts.origin {
+            Origin::Rollback | Origin::Abort | Origin::Revert => version.and(Some(Emergency::TakeBack)),
+            _ => facts.new_pins.iter().any(|pin| pin.stop.is_some()).then_some(Emergency::Stop),
+        };
+        if let Some(exception) = facts.cleared.and_then(|cleared| cleared.clearance.exception()) {
+            changes.audit(action::SKIP_APPROVAL, at, exception.to_owned());
+        }
         self.take_mirror_facts(at, &facts, time_ms, changes);
         let ended = facts.ended_pins.iter().map(|number| (*number, begun));
         for (number, ends_with) in ended.chain(facts.leaving_pins.iter().map(|number| (*number, running))) {
@@ -121,15 +160,15 @@ impl State {
             self.edit_pinning(at, changes, |pinning| pinning.last_publisher = Some(facts.principal));
         }
         for number in facts.takes {
-            self.leave_queue(at, number, outcome.clone(), changes);
+            self.take_queued(at, number, facts.step.as_ref(), outcome, changes);
         }
+        let is_automatic = matches!(facts.origin, Origin::Queue | Origin::Revert | Origin::Mirror);
         for dropped in facts.drops {
-            self.leave_queue(
-                at,
-                dropped.number,
-                Outcome::Refused(Refusal::QueueDropped(dropped.why)),
-                changes,
-            );
+            let outcome = Outcome::Refused(Refusal::QueueDropped(dropped.why));
+            self.leave_queue(at, dropped.number, outcome, is_automatic, changes);
+        }
+        if let Some(emergency) = emergency {
+            self.follow_emergency(at, emergency, changes);
         }
     }
 
@@ -147,8 +186,9 @@ impl State {
             Amendment::RemovePins(names) => self.remove_pins(at, &names, changes)?,
             Amendment::SetPinMode(mode) => self.edit_pinning(at, changes, |pinning| pinning.mode = mode),
             Amendment::Enqueue(change) => self.enqueue(at, *change, by.time_ms, changes)?,
-            Amendment::RemoveQueued(names) => self.remove_queued(at, &names, by, changes)?,
-            Amendment::ResumeQueue => self.pause_queue(at, false, changes),
+            Amendment::RemoveQueued(names) => self.remove_queued(at, &names, &reason, by, changes)?,
+            Amendment::ResumeQueue => self.resume_queue(at, changes),
+            Amendment::Pending(change) => self.change_pending(at, change, &reason, by, changes)?,
             Amendment::Mirror(change) => self.change_mirror(at, change, reason, by, changes),
             Amendment::SetLargeDocuments(is_on) => {
                 environment.takes_large_documents = is_on;

@@ -251,7 +251,7 @@ impl State {
             queued.map(|(key, change)| (key.clone(), change.by.clone())).collect::<Vec<_>>()
         {
             let why = Refusal::QueueDropped(format!("the token of {by} was revoked"));
-            self.leave_queue(&at, number, Outcome::Refused(why), changes);
+            self.leave_queue(&at, number, Outcome::Refused(why), false, changes);
         }
     }
 

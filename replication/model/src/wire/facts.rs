@@ -4,16 +4,23 @@ use bytes::Bytes;
 use meridian_proto::raft as pb;
 use prost::Message as _;
 
+use super::plans::{
+    change_from_proto, change_to_proto, halt_from_proto, halt_to_proto, pending_from_proto, pending_to_proto,
+    plan_from_proto, plan_to_proto,
+};
 use super::rollouts::{nth, overrides_from_proto, overrides_to_proto};
 use super::{DecodeError, array, format_from_proto};
 use crate::command::Amendment;
-use crate::facts::{ChangedId, ChangedIds, DroppedChange, Facts, ObjectEdit, Origin, Seen};
+use crate::facts::{
+    ChangedId, ChangedIds, Cleared, DroppedChange, Facts, ObjectEdit, Origin, Seen, TakenStep,
+};
 use crate::id_list::IdHashes;
 use crate::ids::{Digest, KeyHash, RequestId};
 use crate::mirror::{Mirror, MirrorChange, Pause, Source};
 use crate::pin::{Cause, Field, Pin, PinMode, Pinned, Pinning, StopValue, ValueHash};
 use crate::published::{Publication, Published, Since, Timeline};
-use crate::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
+use crate::queue::plan::Clearance;
+use crate::queue::{QueuedChange, QueuedObject};
 
 /// The length of facts in a log entry.
 pub fn facts_bytes(facts: &Facts) -> usize {
@@ -38,10 +45,24 @@ pub(super) fn facts_to_proto(facts: &Facts) -> pb::Facts {
         fingerprint: optional_bytes(facts.fingerprint),
         publications: facts.publications.iter().map(publication_to_proto).collect(),
         leaving_pins: facts.leaving_pins.clone(),
+        cleared: facts
+            .cleared
+            .map(|Cleared { clearance, head }| pb::facts::Cleared { clearance: clearance as u32, head }),
+        step: facts.step.as_ref().map(|step| pb::facts::Step {
+            steps_done: step.steps_done,
+            digests: step.digests.iter().map(|digest| optional_bytes(digest.map(|it| it.0))).collect(),
+        }),
     }
 }
 
 pub(super) fn facts_from_proto(facts: pb::Facts) -> Result<Facts, DecodeError> {
+    let cleared = |pb::facts::Cleared { clearance, head }| {
+        nth(&Clearance::ALL, clearance, "clearance").map(|clearance| Cleared { clearance, head })
+    };
+    let step = |pb::facts::Step { steps_done, digests }| {
+        let digests = digests.iter().map(|digest| optional_array(digest, "digests").map(|it| it.map(Digest)));
+        digests.collect::<Result<_, _>>().map(|digests| TakenStep { steps_done, digests })
+    };
     Ok(Facts {
         origin: origin(facts.origin)?,
         principal: facts.principal,
@@ -57,6 +78,8 @@ pub(super) fn facts_from_proto(facts: pb::Facts) -> Result<Facts, DecodeError> {
         fingerprint: optional_array(&facts.fingerprint, "fingerprint")?,
         publications: facts.publications.iter().map(publication_from_proto).collect::<Result<_, _>>()?,
         leaving_pins: facts.leaving_pins,
+        cleared: facts.cleared.map(cleared).transpose()?,
+        step: facts.step.map(step).transpose()?,
         drops: facts
             .drops
             .into_iter()
@@ -108,6 +131,7 @@ pub(super) fn amendment_to_proto(amendment: &Amendment) -> pb::amend::Amendment 
         Amendment::SetPinMode(mode) => To::PinMode(*mode as u32),
         Amendment::Enqueue(change) => To::Enqueue(queued_to_proto(change)),
         Amendment::RemoveQueued(names) => To::RemoveQueued(Selection { names: names.clone() }),
+        Amendment::Pending(change) => To::Pending(pending_to_proto(change.clone())),
         Amendment::ResumeQueue => To::ResumeQueue(true),
         Amendment::SetLargeDocuments(is_on) => To::LargeDocuments(*is_on),
         Amendment::SetKeptReleases(count) => To::KeptReleases(*count),
@@ -131,6 +155,7 @@ pub(super) fn amendment_from_proto(
         From::PinMode(mode) => Amendment::SetPinMode(nth(&PinMode::ALL, mode, "pin_mode")?),
         From::Enqueue(change) => Amendment::Enqueue(Box::new(queued_from_proto(change)?)),
         From::RemoveQueued(selection) => Amendment::RemoveQueued(selection.names),
+        From::Pending(change) => Amendment::Pending(pending_from_proto(change)?),
         From::ResumeQueue(_) => Amendment::ResumeQueue,
         From::LargeDocuments(is_on) => Amendment::SetLargeDocuments(is_on),
         From::KeptReleases(count) => Amendment::SetKeptReleases(count),
@@ -172,18 +197,21 @@ pub(crate) fn pinning_row(pinning: &Pinning) -> Vec<u8> {
         mode: pinning.mode as u32,
         last_publisher: pinning.last_publisher.clone(),
         mirror: pinning.mirror.clone().map(mirror_to_proto),
+        needs_approvals: pinning.needs_approvals,
     }
     .encode_to_vec()
 }
 
 pub(crate) fn read_pinning_row(row: &[u8]) -> Result<Pinning, DecodeError> {
-    let pb::PinningRow { counter, source, mode, last_publisher, mirror } = pb::PinningRow::decode(row)?;
+    let pb::PinningRow { counter, source, mode, last_publisher, mirror, needs_approvals } =
+        pb::PinningRow::decode(row)?;
     Ok(Pinning {
         counter,
         source: source.map(origin).transpose()?,
         mode: nth(&PinMode::ALL, mode, "mode")?,
         last_publisher,
         mirror: mirror.map(mirror_from_proto).transpose()?,
+        needs_approvals,
     })
 }
 
@@ -281,23 +309,10 @@ pub(crate) fn read_queued_row(row: &[u8]) -> Result<QueuedChange, DecodeError> {
 }
 
 fn queued_to_proto(change: &QueuedChange) -> pb::QueuedChange {
-    use pb::queued_change::object::Change as To;
     let object = |object: &QueuedObject| pb::queued_change::Object {
         id: object.id.to_string(),
         digest: optional_bytes(object.digest.map(|digest| digest.0)),
-        change: Some(match object.change.clone() {
-            ObjectChange::Put(json) => To::Put(json),
-            ObjectChange::Merge(json) => To::Merge(json),
-            ObjectChange::Switch(on) => To::Enabled(on),
-            ObjectChange::Delete => To::Delete(true),
-            ObjectChange::AsInVersion(version) => To::AsInVersion(version),
-            ObjectChange::Resume => To::Resume(true),
-            ObjectChange::Stop(None) => To::Stop(true),
-            ObjectChange::Stop(Some(value)) => To::StopWith(value),
-            ObjectChange::Edit(Edit { kind, json, active }) => {
-                To::Edit(pb::queued_change::Edit { kind: kind as u32, json, active })
-            }
-        }),
+        change: Some(change_to_proto(&object.change)),
     };
     pb::QueuedChange {
         ticket: Bytes::copy_from_slice(&change.ticket.0),
@@ -309,28 +324,17 @@ fn queued_to_proto(change: &QueuedChange) -> pb::QueuedChange {
         overrides: overrides_to_proto(&change.overrides),
         time_ms: change.time_ms,
         is_paused: change.is_paused,
+        plan: plan_to_proto(&change.plan),
+        halt: change.halt.clone().map(halt_to_proto),
     }
 }
 
 fn queued_from_proto(change: pb::QueuedChange) -> Result<QueuedChange, DecodeError> {
-    use pb::queued_change::object::Change as From;
     let object = |object: pb::queued_change::Object| {
         Ok(QueuedObject {
             id: object.id.into(),
             digest: optional_array(&object.digest, "digest")?.map(Digest),
-            change: match object.change.ok_or(DecodeError::Field("change"))? {
-                From::Put(json) => ObjectChange::Put(json),
-                From::Merge(json) => ObjectChange::Merge(json),
-                From::Enabled(on) => ObjectChange::Switch(on),
-                From::Delete(_) => ObjectChange::Delete,
-                From::AsInVersion(version) => ObjectChange::AsInVersion(version),
-                From::Resume(_) => ObjectChange::Resume,
-                From::Stop(_) => ObjectChange::Stop(None),
-                From::StopWith(value) => ObjectChange::Stop(Some(value)),
-                From::Edit(pb::queued_change::Edit { kind, json, active }) => {
-                    ObjectChange::Edit(Edit { kind: nth(&EditKind::ALL, kind, "kind")?, json, active })
-                }
-            },
+            change: change_from_proto(object.change)?,
         })
     };
     Ok(QueuedChange {
@@ -342,6 +346,8 @@ fn queued_from_proto(change: pb::QueuedChange) -> Result<QueuedChange, DecodeErr
         message: change.message,
         overrides: overrides_from_proto(change.overrides),
         time_ms: change.time_ms,
+        plan: plan_from_proto(change.plan)?,
+        halt: change.halt.map(halt_from_proto),
         is_paused: change.is_paused,
     })
 }

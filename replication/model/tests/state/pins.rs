@@ -132,6 +132,8 @@ fn enqueue_as(principal: String) -> Mutation {
         overrides: Overrides::default(),
         time_ms: 0,
         is_paused: false,
+        plan: Default::default(),
+        halt: None,
     })))
 }
 

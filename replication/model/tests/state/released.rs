@@ -4,7 +4,8 @@
 use std::path::Path;
 
 use meridian_model::facts::Provenance;
-use meridian_model::queue::ObjectChange;
+use meridian_model::queue::plan::Approval;
+use meridian_model::queue::{ObjectChange, QueuedChange};
 use meridian_model::state::{Directory, State, Tally};
 use meridian_model::{KeyKind, RequestId, wire};
 use meridian_proto::formats;
@@ -62,7 +63,19 @@ const FEATURES: &[Feature] = &[
         let mut pinnings = it.pinnings().filter(|(_, pinning)| pinning.source.is_none());
         it.state_version() >= 9 && pinnings.any(|(at, _)| it.pins(at).any(|(_, pin)| pin.is_of_list()))
     }),
+    (9, "an approved change", |it| {
+        has_queued(it, |change| matches!(change.plan.approval, Approval::Given { .. }))
+    }),
+    (9, "a ramp with a pass", |it| {
+        has_queued(it, |change| change.plan.ramp.as_ref().is_some_and(|it| it.pass.is_some()))
+    }),
+    (9, "a closing step", |it| has_queued(it, |change| change.plan.is_closing())),
+    (9, "a dropped change", |it| it.environments().any(|(at, _)| it.dropped(at).next().is_some())),
 ];
+
+fn has_queued(directory: &Directory, applies: fn(&QueuedChange) -> bool) -> bool {
+    directory.environments().flat_map(|(at, _)| directory.queue(at)).any(|(_, change)| applies(change))
+}
 
 fn has_release(directory: &Directory, applies: fn(&Provenance) -> bool) -> bool {
     let mut newest = directory.environments().filter_map(|(at, it)| directory.release(at, it.head));

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_model::bounds::{MAX_PINS, MAX_RELEASES, MIN_KEPT_RELEASES};
-use meridian_model::command::Amendment;
+use meridian_model::command::{Amendment, PendingChange};
 use meridian_model::mirror::MirrorChange;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Mutation};
@@ -12,14 +12,15 @@ use meridian_proto::admin_v2 as pb;
 use meridian_proto::admin_v2::{
     AmendRequest, AmendResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Selection, amend_request,
 };
-use meridian_proto::formats::PINS_STATE_VERSION;
+use meridian_proto::formats::{PENDING_STATE_VERSION, PINS_STATE_VERSION};
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
-use super::{mirrors, wire, write};
+use super::{mirrors, queue, wire, write};
 use crate::admin::caller::Caller;
 use crate::admin::change;
 use crate::status;
+use crate::writes::{Conflict, WriteError};
 
 /// Several round trips to the leader, and half of a client's attempt.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -38,7 +39,13 @@ pub(super) async fn list_environments(
         let mut response = with_news(directory, std::iter::empty());
         let at = lookup::environment_name(&request.project, &request.environment)?;
         directory.find_environment(&at).map_err(|unknown| status::refusal(&unknown))?;
-        response.environments.push(with_details(directory, &at));
+        let mut environment = with_details(directory, &at);
+        if let Some(entry) =
+            environment.queue.iter_mut().find(|entry| entry.number == request.describe_queued)
+        {
+            Box::pin(queue::describe_steps(caller, &at, entry)).await?;
+        }
+        response.environments.push(environment);
         return Ok(response);
     }
     let is_visible = |at: &&EnvironmentRef| caller.sees_environment(at);
@@ -59,12 +66,31 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
     let change = caller.change(&request.request_id)?;
     let at = lookup::environment_name(&request.project, &request.environment)?;
     let reason = match request.amendment {
-        Some(Given::RemovePins(_) | Given::PauseMirror(_)) => change::reason(request.reason)?,
+        Some(Given::RemovePins(_) | Given::PauseMirror(_) | Given::PauseQueue(_)) => {
+            change::reason(request.reason)?
+        }
         _ => change::text("reason", request.reason)?,
     };
+    // Behind this barrier, the view has every earlier change.
+    let (decided, mut revision) = caller.outcome(change.id).await?;
     let amendment = match request.amendment {
+        // The change that a retry approves may have left the queue.
+        Some(Given::Approve(number)) if decided.is_some() => Amendment::Pending(PendingChange::Approve {
+            number,
+            principal: caller.operator.token().principal(),
+        }),
+        Some(Given::Approve(number)) => Amendment::Pending(queue::approve(caller, &at, number)?),
+        Some(Given::SetApprovals(asked)) => {
+            Amendment::Pending(Box::pin(queue::set_approvals(caller, &at, asked)).await?)
+        }
+        Some(Given::PauseQueue(true)) => Amendment::Pending(PendingChange::Pause),
+        Some(Given::PassRamp(pb::PassRamp { number, steps_done, has_baked, .. })) => {
+            Amendment::Pending(PendingChange::Pass { number, steps_done, has_baked })
+        }
         Some(Given::RemovePins(selection)) => Amendment::RemovePins(names(selection)?),
-        Some(Given::RemoveQueued(selection)) => Amendment::RemoveQueued(names(selection)?),
+        Some(Given::RemoveQueued(selection)) => {
+            Amendment::RemoveQueued(queue::removal(caller, &at, names(selection)?)?)
+        }
         Some(Given::ResumeQueue(true)) => Amendment::ResumeQueue,
         Some(Given::SetLargeDocuments(is_on)) => Amendment::SetLargeDocuments(is_on),
         Some(Given::SetKeptReleases(count)) => Amendment::SetKeptReleases(kept_releases(count)?),
@@ -81,8 +107,10 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
             return Err(Status::invalid_argument(text));
         }
     };
-    let (decided, mut revision) = caller.outcome(change.id).await?;
     let directory = caller.view()?.directory.clone();
+    if matches!(amendment, Amendment::Pending(_)) && directory.state_version() < PENDING_STATE_VERSION {
+        return Err(WriteError::from(Conflict::PlansOff).into());
+    }
     let adds_mirror = matches!(amendment, Amendment::Mirror(MirrorChange::Add(_)));
     if matches!(amendment, Amendment::Mirror(_)) && !adds_mirror && decided.is_none() {
         mirrors::must_exist(&directory, &at)?;
@@ -117,6 +145,8 @@ pub(super) fn with_news<'a>(
             || it.large_documents
             || it.kept_releases > 0
             || it.locked
+            || it.needs_approvals
+            || it.dropped_count > 0
     };
     let mut response = ListEnvironmentsResponse::default();
     response.state_version = directory.state_version();
@@ -156,12 +186,17 @@ fn environment(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     message.stop_count = stops.len() as u32;
     message.newest_stops = stops.into_iter().take(MAX_LISTED_STOPS).map(|pin| wire::pin(pin)).collect();
     message.queued_count = directory.queue(at).count() as u32;
+    message.dropped_count = directory.dropped(at).count() as u32;
+    message.needs_approvals = pinning.needs_approvals;
     message
 }
 
 pub(super) fn with_details(directory: &Directory, at: &EnvironmentRef) -> pb::Environment {
     let mut message = environment(directory, at);
     message.pins = directory.listed_pins(at).map(|pin| wire::pin(pin)).collect();
-    message.queue = directory.queue(at).map(|(_, change)| wire::queued(change)).collect();
+    message.queue =
+        directory.queue(at).map(|(number, change)| queue::entry(directory, number, change)).collect();
+    message.dropped =
+        directory.dropped(at).map(|(number, change)| queue::entry(directory, number, change)).collect();
     message
 }

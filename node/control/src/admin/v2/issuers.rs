@@ -75,6 +75,7 @@ pub(super) async fn set_issuer_rule(
     let url = issuer_url(caller, &issuer).await?;
     if let Some(rule) = &rule {
         rules::check_breadth(&url, &rule.conditions).map_err(Status::invalid_argument)?;
+        crate::admin::operators::must_know_right(caller, rule.grant.narrowing.approvals)?;
     }
     change.commit(Mutation::SetIssuerRule { issuer, name, rule }).await?;
     Ok(SetIssuerRuleResponse::default())
@@ -173,6 +174,7 @@ fn rule_to_proto(issuer: &Name, name: &Name, rule: &Rule) -> pb::IssuerRule {
     message.role = wire::role(rule.grant.role).into();
     message.projects = rule.grant.scopes().iter().map(ToString::to_string).collect();
     message.policy_only = rule.grant.narrowing.is_policy_only;
+    message.set_approvals(super::wire::approvals(rule.grant.narrowing.approvals));
     message
 }
 
@@ -184,6 +186,7 @@ fn rule_from_proto(asked: pb::IssuerRule) -> Result<Rule, Status> {
     let role =
         role.ok_or_else(|| Status::invalid_argument("a rule gives the role reader, publisher or admin"))?;
     let grant = Grant::parse(role, &asked.projects, asked.policy_only);
+    let grant = grant.and_then(|grant| grant.with_approvals(super::wire::parse_approvals(asked.approvals())));
     Ok(Rule {
         grant: grant.map_err(|error| Status::invalid_argument(error.to_string()))?,
         conditions: each("claims", asked.conditions, condition)?,

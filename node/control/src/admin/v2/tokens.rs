@@ -26,11 +26,16 @@ pub(super) async fn issue_token(
         (false, true) => Renewal::Nobody,
         (false, false) => Renewal::Admin,
     };
-    let terms = Terms { is_policy_only: request.policy_only, renewal };
+    let terms = Terms {
+        is_policy_only: request.policy_only,
+        approvals: super::wire::parse_approvals(request.approvals()),
+        renewal,
+    };
     operator.base = create_operator(caller, request.base.unwrap_or_default(), terms).await?.operator;
     operator.not_renewable = renewal != Renewal::Holder
         && operator.base.as_ref().is_some_and(|token| token.expires_at_ms.is_some());
     operator.policy_only = request.policy_only;
+    operator.approvals = request.approvals;
     let mut response = IssueTokenResponse::default();
     response.operator = Some(operator);
     Ok(response)
@@ -71,6 +76,7 @@ pub(in crate::admin) fn describe(token: &Operator, configured: bool) -> Describe
     let mut described = DescribedOperator::default();
     described.base = Some(wire::operator(token, configured));
     described.policy_only = token.narrowing.is_policy_only;
+    described.set_approvals(super::wire::approvals(token.narrowing.approvals));
     described.not_renewable = token.keeps_end;
     described.reads = match token.reading() {
         None => Vec::new(),
@@ -91,6 +97,9 @@ fn describe_in_part(token: &Operator, configured: bool, project: &Name) -> Descr
     let mut described = describe(token, configured);
     described.base = Some(admin::Operator { id, name, role, projects, configured, ..Default::default() });
     described.policy_only &= only_reading.is_none();
+    if only_reading.is_some() {
+        described.approvals = 0;
+    }
     described.reads.clear();
     described.is_partial = true;
     described

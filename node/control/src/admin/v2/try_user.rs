@@ -11,6 +11,7 @@ use meridian_serve::objects::QuestionError;
 use serde_json::{Map, Value};
 use tonic::Status;
 
+use super::moment::{self, Moment};
 use super::objects::newest;
 use super::write;
 use crate::admin::caller::Caller;
@@ -31,6 +32,12 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
     let mut response = TryUserResponse::default();
     response.freshness = Some(caller.freshness());
     let published = match (newest(caller, &at)?, write::first_format(&unpublished)?) {
+        (Some(_), _) if request.at_ms > 0 => {
+            let Moment { version, index, assumptions } =
+                Box::pin(moment::at(caller, &at, request.at_ms)).await?;
+            (response.version, response.assumptions) = (version, assumptions);
+            index
+        }
         (Some(release), _) => {
             response.version = release.version;
             index(caller, &release).await?
@@ -63,7 +70,8 @@ pub(super) async fn try_user(caller: &Caller, request: TryUserRequest) -> Result
                 })?;
         let id_list =
             |name: &str, entry: &str| access.evaluations.id_sets.contains(&view.directory, &at, name, entry);
-        let surroundings = Surroundings { now_ms: meridian_serve::now_ms(), id_list: &id_list };
+        let now_ms = if request.at_ms > 0 { request.at_ms } else { meridian_serve::now_ms() };
+        let surroundings = Surroundings { now_ms, id_list: &id_list };
         let [published, changed] = documents.map(|index| {
             let index = index.filter(|index| index.get(&id).is_some());
             let tried = index.map(|index| explain::try_user(index, &id, &user, &surroundings).map(message));

@@ -1,13 +1,13 @@
-//! Converts origins, pins and queued changes from the model to the contract.
+//! Converts origins, pins and rights from the model to the contract.
 
 use meridian_flags::pins::{Effect, PinHit};
 use meridian_model::RequestId;
+use meridian_model::credential::ApprovalRight;
 use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Pin};
-use meridian_model::queue::QueuedChange;
 use meridian_proto::admin_v2 as pb;
 
-use crate::writes::{describe_pin, describe_queued};
+use crate::writes::describe_pin;
 
 pub(super) fn origin(origin: Option<Origin>) -> pb::Origin {
     match origin {
@@ -55,17 +55,19 @@ pub(super) fn pin_hit(hit: &PinHit) -> pb::MetPin {
     message
 }
 
-pub(super) fn queued(change: &QueuedChange) -> pb::QueuedChange {
-    let mut message = pb::QueuedChange::default();
-    message.ids = change.objects.iter().map(|object| object.id.to_string()).collect();
-    message.by.clone_from(&change.by);
-    message.message = describe_queued(change);
-    message.time_ms = change.time_ms;
-    message.is_paused = change.is_paused;
-    message.ticket = ticket(change.ticket);
-    message
-}
-
 pub(super) fn ticket(ticket: RequestId) -> String {
     uuid::Uuid::from_bytes(ticket.0).to_string()
+}
+
+pub(super) fn approvals(right: ApprovalRight) -> pb::ApprovalRight {
+    match right {
+        ApprovalRight::None => pb::ApprovalRight::Unspecified,
+        ApprovalRight::Approves => pb::ApprovalRight::Approves,
+        ApprovalRight::Skips => pb::ApprovalRight::Skips,
+    }
+}
+
+/// A right that this node does not know gives none.
+pub(super) fn parse_approvals(right: pb::ApprovalRight) -> ApprovalRight {
+    ApprovalRight::ALL.into_iter().find(|known| approvals(*known) == right).unwrap_or_default()
 }

@@ -11,7 +11,7 @@ use meridian_proto::admin_v2::{WriteRequest, WriteResponse, write_request};
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
-use super::{mirrors, wire};
+use super::{mirrors, queue, wire};
 use crate::admin::caller::Caller;
 use crate::admin::change::parse_request_id;
 use crate::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to, submit};
@@ -29,7 +29,12 @@ pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<Writ
     };
     let freshness = (write.options.mode != Mode::Commit).then(|| caller.freshness());
     let source = caller.handle().catalog().view().directory.pinning(&write.at).and_then(|it| it.source);
-    let mut response = response(submit(caller, write).await?);
+    let mut receipt = submit(caller, write).await?;
+    let entry = receipt.entry.take();
+    let mut response = response(receipt);
+    if let Some((queued, (number, change))) = response.queued.as_mut().zip(entry) {
+        queued.change = Some(queue::entry(&caller.handle().catalog().view().directory, number, &change));
+    }
     response.set_source(wire::origin(source));
     response.freshness = freshness;
     Ok(response)
@@ -143,6 +148,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
             Some(_) => return Err(unknown("pace")),
         },
         when_busy: match pb::WhenBusy::try_from(given.when_busy) {
+            _ if given.timing.is_some() => WhenBusy::Queue,
             Ok(pb::WhenBusy::Unspecified) => WhenBusy::Refuse,
             Ok(pb::WhenBusy::Replace) => WhenBusy::Replace,
             Ok(pb::WhenBusy::Queue) => WhenBusy::Queue,
@@ -166,6 +172,8 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         allow_new_environment: given.allow_new_environment,
         is_automatic: given.automatic,
         is_from_queue: false,
+        is_approved: false,
+        timing: given.timing.map(queue::timing).transpose()?,
     })
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_flags::findings::rule;
 use meridian_flags::formats;
+use meridian_flags::mitigation::is_safe_when_off;
 use meridian_flags::objects::{Connection, Index, Object};
 use meridian_flags::pins::is_switched_here;
 use meridian_flags::stops::{abandonment, is_inverted, is_running_experiment};
@@ -28,7 +29,7 @@ use crate::writes::log::Log;
 use crate::writes::pins::PinCheck;
 use crate::writes::publish::prepare_publish;
 use crate::writes::validation::{Valid, id_lists, validate};
-use crate::writes::{NamedChange, Write, WriteError, queue};
+use crate::writes::{NamedChange, Write, WriteError, approvals, queue};
 
 /// Longer than a replica of the source lags. A source that stays older was restored, and its kill switches must work.
 const OLDER_PATIENCE: Duration = Duration::from_secs(600);
@@ -88,7 +89,13 @@ pub(super) async fn prepare_mirrored(
         Sent::Invalid(hold, None) => return Ok(Prepared::nothing(directory, at).held(hold.clone())),
     };
     let served = attempt.documents.served_indexes(directory).await?;
-    let switches = switches(index, &served, &attempt.pins().all());
+    let mut switches = switches(index, &served, &attempt.pins().all());
+    // One switch that needs an approval must not hold the others back.
+    if directory.needs_approvals(at) && approvals::exemption(attempt).is_none() {
+        let is_safe =
+            |name: &str| served.iter().all(|it| it.get(name).is_none() || is_safe_when_off(it, &name.into()));
+        switches.retain(|named| named.change.switch() == Some(false) && is_safe(&named.name));
+    }
     let order = index.order();
     if order.is_some_and(|order| order < mirror.order) {
         // An upgrade of Unleash can lower its revision. The pins stay, because this may also be a replica that lags.
@@ -155,7 +162,11 @@ async fn prepare_whole(
     let hold = hold.or_else(|| wait_for_lists(attempt, sent, newest));
     match hold.or_else(|| wait_for_turn(attempt)) {
         Some(hold) => Ok(Err(hold)),
-        None => prepare_publish(attempt, valid).await.map(Ok),
+        None => {
+            let mut prepared = prepare_publish(attempt, valid).await?;
+            approvals::clear(attempt, &mut prepared).await?;
+            Ok(Ok(prepared))
+        }
     }
 }
 

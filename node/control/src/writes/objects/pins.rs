@@ -6,7 +6,7 @@ use std::sync::Arc;
 use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::{Index, edit_between};
 use meridian_flags::pins::{Named, NewPins, Step, Write, judge};
-use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin};
+use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin, TakenStep};
 use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
 
@@ -41,6 +41,12 @@ pub(super) async fn object_facts(
     let head = attempt.directory.head(&attempt.write.at);
     facts.changed = Some(ChangedIds::new(head, &changed.collect::<Vec<_>>()));
     facts.takes = attempt.queued.iter().map(|(number, _)| *number).collect();
+    if let [(_, change)] = attempt.queued
+        && !change.plan.later.is_empty()
+    {
+        let digests = queue::overtaken::value_digests(draft.newest.new.clone(), ids.clone()).await?;
+        facts.step = Some(TakenStep { steps_done: change.plan.steps_done, digests });
+    }
     if origin == Origin::Objects {
         facts.drops = queue::overtake(attempt, derived, receipt);
     }

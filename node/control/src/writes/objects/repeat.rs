@@ -15,7 +15,7 @@ use super::{Bases, Derived, describe};
 use crate::writes::attempt::Attempt;
 use crate::writes::documents::Documents;
 use crate::writes::draft::Edited;
-use crate::writes::queue::place_in_queue;
+use crate::writes::queue::{entry_of, place_in_queue};
 use crate::writes::request::old_versions;
 use crate::writes::{Effect, NamedChange, Receipt, WhenBusy, Write, WriteError, pins, schedule};
 
@@ -34,7 +34,7 @@ pub(in crate::writes) async fn repeat_objects(
         Outcome::Done if attempt.write.options.when_busy == WhenBusy::Queue => {
             let head = directory.find_environment(at)?.head;
             let receipt = Receipt::new(Effect::Queued(place_in_queue(attempt.write, directory)), head);
-            return Ok(Receipt { revision, ..receipt });
+            return Ok(Receipt { revision, entry: entry_of(attempt.write, directory), ..receipt });
         }
         Outcome::Done | Outcome::IdListChanged { .. } => return Err(reused()),
         Outcome::Published { version, time_ms } => (version, time_ms),

@@ -22,7 +22,7 @@ use crate::writes::attempt::Attempt;
 use crate::writes::draft::{Draft, Edited};
 use crate::writes::error::as_argument;
 use crate::writes::route::{Stages, route};
-use crate::writes::{Author, Conflict, Kind, NamedChange, Options, Receipt, Route, WriteError};
+use crate::writes::{Author, Conflict, Kind, NamedChange, Options, Receipt, Route, WriteError, approvals};
 
 /// Further flags get no warning of their own, so that the receipt stays small.
 pub(super) const MAX_WARNINGS: usize = 100;
@@ -37,6 +37,8 @@ pub(super) struct StopRules {
     is_automatic: bool,
     /// The author, if it may not name a value that could be a launch.
     limited: Option<Author>,
+    /// Such a value would need a second person.
+    needs_approval: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -70,6 +72,9 @@ impl StopRules {
             is_rolling_out: attempt.directory.running_rollout(at).is_some(),
             is_automatic: attempt.write.options.is_automatic,
             limited: (!may_name_any_value(attempt)).then(|| attempt.sender.author.clone()),
+            needs_approval: attempt.directory.needs_approvals(at)
+                && attempt.write.kind() == Kind::Stop
+                && approvals::exemption(attempt).is_none(),
         }
     }
 
@@ -96,6 +101,9 @@ impl StopRules {
                 if self.is_automatic && stop_of(pins, id).is_some() { None } else { named.as_deref() };
             let stop = match choose(id, named, documents, pins).map_err(refused)? {
                 Choice::Known(stop) => Some(stop),
+                Choice::Named(_) if self.needs_approval => {
+                    return Err(Conflict::NeedsApproval { at: self.at.clone(), kind: Kind::Stop }.into());
+                }
                 Choice::Named(stop) => {
                     if let Some(Author::Operator(operator)) = &self.limited {
                         let what = format!(

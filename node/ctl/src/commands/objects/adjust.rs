@@ -196,14 +196,14 @@ async fn send(
     edit.content = Some(edit::Content::Adjust(adjustment.to_string().into()));
     let mut objects = Objects::default();
     objects.edits = vec![edit];
-    let is_made_now = !terms.validate_only && !terms.queue;
+    let is_made_now = !terms.validate_only && !terms.queue && terms.at.is_none();
     change::send(client, &at, objects, 0, terms, output).await?;
     // Any other answer has described what the change would do. A failed look-up only shortens this one.
     if is_made_now
         && output.is_text()
         && let Ok(flag) = Flag::read_newest(client, &at, &id, ramp::Users::OfRule).await
     {
-        output.show(&line((), |_, _| ramp::who_has(&flag)))?;
+        output.show(&line((), |_, _| flag.who_has()))?;
     }
     Ok(())
 }

@@ -9,7 +9,7 @@ use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{
-    Mode, Objects, Options, Origin, Remedy, WhenBusy, WriteRequest, WriteResponse,
+    Mode, Objects, Options, Origin, Remedy, Timing, WhenBusy, WriteRequest, WriteResponse,
 };
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
@@ -22,7 +22,7 @@ use crate::commands::rollout::wait::WaitArgs;
 use crate::commands::{history, mirror, write};
 use crate::error::CommandError;
 use crate::findings;
-use crate::flags::Retry;
+use crate::flags::{self, Retry};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::{clean, counted, shell_word};
@@ -43,9 +43,15 @@ pub struct Terms {
     /// included. Requires --reason
     #[arg(long, requires = "reason")]
     now: bool,
-    /// If a rollout is running, make the change when that is done. With --wait, exits with 13 if the change is dropped
+    /// If a rollout is running or the change needs an approval, queue it. With --wait, exits with 13 if it is dropped
     #[arg(long, conflicts_with = "now")]
     pub(super) queue: bool,
+    /// Make the change at this time, which needs Z or an offset: 2027-03-01T09:00+01:00. Implies --queue
+    #[arg(long, value_name = "TIME", value_parser = flags::moment)]
+    pub(super) at: Option<u64>,
+    /// The further steps of the change, which a command sets.
+    #[arg(skip)]
+    pub(super) timing: Option<Box<Timing>>,
     #[command(flatten)]
     overrides: Overrides,
     #[command(flatten)]
@@ -65,6 +71,10 @@ impl Terms {
         let mut options = self.overrides.options(self.message.clone());
         options.based_on = based_on;
         options.pace = self.now.then_some(Pace::Now(true));
+        options.timing = self.timing.as_deref().cloned();
+        if let Some(at_ms) = self.at {
+            options.timing.get_or_insert_default().not_before_ms = at_ms;
+        }
         options
     }
 }
@@ -86,7 +96,7 @@ pub(super) async fn send(
     }
     if validate_only {
         options.set_mode(Mode::DryRun);
-    } else if is_resume && !options.again {
+    } else if is_resume && !options.again && options.timing.is_none() {
         mirror::next_sync::wait(client, at, output).await?;
     }
     let mut request = write::request(at, What::Objects(objects.clone()), options, &retry);
@@ -355,7 +365,7 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
         return vec![format!(
             "{}{}",
             if change.validate_only { "valid: would be " } else { "" },
-            ticket::line(queued)
+            ticket::line(queued, &at)
         )];
     }
     let Some(release) = &change.release else {

@@ -1,33 +1,30 @@
-//! `meridian flag ramp`: sets the share of a flag, or raises it step by step while a check passes (ADR 0060).
+//! `meridian flag ramp`: sets the share of a flag, or queues steps that raise it while a check passes (ADR 0062).
 
-mod climb;
+mod attend;
 mod flag;
-mod launch;
 mod share;
 mod start;
-#[cfg(test)]
-mod tests;
 
 use std::time::Duration;
 
-use clap::Args;
+use clap::{ArgGroup, Args};
 use meridian_client::Client;
 use serde_json::json;
 
-use self::climb::{End, Plan};
 pub(super) use self::flag::Flag;
-use self::launch::OnCluster;
 pub(super) use self::share::Users;
 use super::change::{self, Terms};
 use super::conditions::percent;
+use crate::commands::queue::check::Checker;
 use crate::error::{CommandError, Kind};
-use crate::names::EnvironmentName;
+use crate::names::{EnvironmentName, Name};
 use crate::output::{Exit, Output};
-use crate::text::{clean, shell_word};
+use crate::text::clean;
 use crate::view::line;
 use crate::{flags, script, shell};
 
 #[derive(Clone, Debug, Args)]
+#[command(group(ArgGroup::new("guard").args(["require", "run", "unchecked"]).requires("bake").conflicts_with("at")))]
 pub struct Ramp {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]
@@ -45,14 +42,19 @@ pub struct Ramp {
     #[arg(long, conflicts_with = "everyone_else")]
     in_rule: bool,
     /// How long all regions serve a step before the check can pass it
-    #[arg(long, value_name = "TIME", requires = "run", value_parser = flags::bake_time)]
+    #[arg(long, value_name = "TIME", requires = "guard", value_parser = flags::bake_time)]
     bake: Option<Duration>,
+    /// The name of the check that each step needs. `meridian queue check` or a webhook reports it
+    #[arg(long, value_name = "NAME")]
+    require: Option<Name>,
+    /// Make each step after its bake time, without a check
+    #[arg(long)]
+    unchecked: bool,
     /// The shell command that checks the flag: 0 passes, 1 stops the flag, and any other exit code waits. {share} stands for
     /// the served percentage, and {flag} for the name
     #[arg(
         long,
         value_name = "CMD",
-        requires = "bake",
         conflicts_with_all = ["queue", "wait", "request_id"],
         value_parser = script::command
     )]
@@ -69,20 +71,56 @@ pub struct Ramp {
 
 pub(super) async fn run(client: &Client, ramp: Ramp, output: Output) -> Result<(), Exit> {
     let usage = |text: &str| Err(CommandError::new(Kind::Usage, text).into());
-    match (&ramp.steps[..], ramp.run.as_deref().zip(ramp.bake)) {
-        (&[share], None) => set(client, ramp, share, output).await,
-        (_, None) => usage(
-            "several steps need a check: add --bake TIME and --run CMD, or write one percentage, as 12.5",
+    match (&ramp.steps[..], ramp.bake, ramp.run.as_deref()) {
+        (&[share], None, _) => set(client, ramp, share, output).await,
+        (_, None, _) => usage(
+            "several steps need a check: add --bake TIME with --require NAME or --run CMD, or write one percentage, as 12.5",
         ),
-        (steps, Some(_)) if steps.contains(&0.0) || !steps.is_sorted_by(|lower, higher| lower < higher) => {
+        (steps, ..) if steps.contains(&0.0) || !steps.is_sorted_by(|lower, higher| lower < higher) => {
             usage("the steps must be above 0, and rise: write them as 1,10,50,100")
         }
+        (_, Some(_), None) => queue(client, ramp, output).await,
         // Dropping the ramp kills a run that is under way.
-        (_, Some((command, bake))) => tokio::select! {
-            ended = guard(client, &ramp, command, bake, output) => ended,
+        (_, Some(_), Some(command)) => tokio::select! {
+            ended = attend(client, &ramp, command, output) => ended,
             code = shell::interrupted() => Err(Exit::Code(code)),
         },
     }
+}
+
+async fn queue(client: &Client, mut ramp: Ramp, output: Output) -> Result<(), Exit> {
+    let flag = read_flag(client, &ramp, output).await?;
+    let start = start::plan(&ramp, &flag)?;
+    start::check(client, &ramp, &flag, &start).await?;
+    ramp.terms.timing = Some(Box::new(start.timing));
+    change::send(client, &ramp.environment, start.first, flag.version, ramp.terms, output).await
+}
+
+async fn attend(client: &Client, ramp: &Ramp, command: &str, output: Output) -> Result<(), Exit> {
+    let at = &ramp.environment;
+    let flag = read_flag(client, ramp, output).await?;
+    let start = start::plan(ramp, &flag)?;
+    let checker = Checker { client, at, command, every: ramp.every, timeout: ramp.run_timeout, output };
+    let own = attend::own_entry(&checker, &flag, &start).await?;
+    if own.is_none() {
+        start::check(client, ramp, &flag, &start).await?;
+    }
+    let id = &flag.id;
+    if ramp.terms.validate_only {
+        let text = format!("valid: {id} of {at} can be ramped and stopped");
+        let answer = json!({ "id": id, "steps": start.steps, "validate_only": true });
+        return output.show(&line(answer, |_, _| text.clone()));
+    }
+    let change = match own {
+        Some(own) => own,
+        None => attend::begin(&checker, ramp, &flag, &start).await?,
+    };
+    attend::until_done(&checker, ramp, &flag, change).await?;
+    let flag = flag.newest(client, at).await?;
+    let share = flag.share(at)?.percent();
+    let answer = json!({ "id": id, "share": share, "version": flag.version, "summary": flag.summary() });
+    let text = format!("done: {id} of {at} is at {share} %, and has passed its check; {}", flag.who_has());
+    output.show(&line(answer, |_, _| text.clone()))
 }
 
 /// Reads the flag, and says what the ramp takes it to mean before anything changes.
@@ -119,76 +157,7 @@ async fn set(client: &Client, ramp: Ramp, share: f64, output: Output) -> Result<
     }
     // A dry run or a queued change has left the flag as it was, and has described what it would do.
     if output.is_text() && flag.share(at).is_ok_and(|now| now.percent() == share) {
-        output.show(&line((), |_, _| who_has(&flag)))?;
+        output.show(&line((), |_, _| flag.who_has()))?;
     }
     Ok(())
-}
-
-/// The last line of an edit.
-pub(super) fn who_has(flag: &Flag) -> String {
-    let when = if flag.is_staged { "once its rollout is done" } else { "now" };
-    format!("who gets {} {when}: {}", flag.name, flag.summary())
-}
-
-async fn guard(
-    client: &Client,
-    ramp: &Ramp,
-    command: &str,
-    bake: Duration,
-    output: Output,
-) -> Result<(), Exit> {
-    let at = &ramp.environment;
-    let limit = ramp.terms.wait.requested().and_then(|wait| wait.limit);
-    let plan = Plan { steps: &ramp.steps, bake, every: ramp.every, limit };
-    let flag = read_flag(client, ramp, output).await?;
-    let mut launch = OnCluster::new(client, ramp, flag, command, output).await?;
-    let steps = start::check(&launch, &plan).await?;
-    let id = launch.flag.id.clone();
-    if ramp.terms.validate_only {
-        let text = format!("valid: {id} of {at} can be ramped and stopped");
-        let answer = json!({ "id": id, "steps": steps, "validate_only": true });
-        return output.show(&line(answer, |_, _| text.clone()));
-    }
-    let share = launch.flag.share(at)?.percent();
-    let end = climb::climb(&mut launch, &plan, share).await?;
-    let share = launch.flag.share(at)?.percent();
-    let flag = format!("{at} {}", shell_word(&id));
-    let error = match end {
-        End::Done => {
-            let summary = launch.flag.summary();
-            let answer =
-                json!({ "id": id, "share": share, "version": launch.flag.version, "summary": summary });
-            let text = format!(
-                "done: {id} of {at} is at {share} %, and has passed its check; {}",
-                who_has(&launch.flag)
-            );
-            return output.show(&line(answer, |_, _| text.clone()));
-        }
-        End::NotBegun(why) => {
-            CommandError::local(format!("the ramp does not begin, because its check {why}"))
-        }
-        End::Stopped(why) => CommandError::new(
-            Kind::RolloutEnded,
-            format!("{id} is stopped, because at {share} % its check {why}"),
-        )
-        .reason("stopped")
-        .hint(format!(
-            "after the correction, run {}, `meridian flag resume {flag} --queue --wait`, and this command",
-            launch.flag.ramp_to_zero(at)
-        )),
-        End::Overtaken => {
-            let why = launch.foreign_stop.unwrap_or_else(|| format!("another write has changed {id}"));
-            CommandError::new(Kind::RolloutEnded, format!("the ramp ends, because {why}"))
-                .reason("superseded")
-                .hint(format!("`meridian flag history {flag}` shows it"))
-        }
-        End::Late => {
-            let message =
-                format!("not in time: {id} stays at {share} %, without a check; {}", who_has(&launch.flag));
-            let obstacle = launch.obstacle.map(|obstacle| format!("{obstacle}; ")).unwrap_or_default();
-            CommandError::new(Kind::NotInTime, message)
-                .hint(format!("{obstacle}the same command continues from there"))
-        }
-    };
-    Err(error.into())
 }

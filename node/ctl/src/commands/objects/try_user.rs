@@ -11,6 +11,7 @@ use meridian_client::proto::admin_v2::{DescribeObjectsRequest, TryUserRequest};
 use serde_json::Value;
 
 use super::{Attribute, attribute, file};
+use crate::commands::environments::PLANS_REVISION;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::clean;
@@ -29,12 +30,18 @@ pub struct Try {
     /// Evaluate with the unpublished definitions in this file, which has the format of `set`
     #[arg(long, value_name = "FILE|-")]
     with: Option<String>,
+    /// Ask about another time, such as 2027-03-01T09:30Z: the version of that time, or the queued changes that are due by then
+    #[arg(long, value_name = "TIME", value_parser = crate::flags::moment)]
+    at: Option<u64>,
 }
 
 pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(), Exit> {
     let mut request = TryUserRequest::default();
     (request.project, request.environment) = asked.environment.parts();
     request.id = asked.id;
+    if let Some(at_ms) = asked.at {
+        (request.at_ms, request.needs) = (at_ms, PLANS_REVISION);
+    }
     request.context =
         asked.attributes.into_iter().map(|it| (it.name, it.value)).collect::<Value>().to_string().into();
     if let Some(path) = asked.with {
@@ -60,6 +67,6 @@ impl View for Tried {
             let text = if text.is_empty() { "the flag does not exist" } else { text };
             text.lines().try_for_each(|line| writeln!(to, "  {}", clean(line)))?;
         }
-        Ok(())
+        self.assumptions.iter().try_for_each(|it| writeln!(to, "assuming that {}", clean(it)))
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use meridian_api::views::Queued;
+use meridian_api::views::{Queued, QueuedChange, QueuedStep, WaitsFor};
 use meridian_client::proto::admin::ListReleasesRequest;
 use meridian_client::proto::config;
 use meridian_client::proto::reason;
@@ -12,11 +12,51 @@ use tokio::time::{Instant, sleep};
 use crate::commands::environments;
 use crate::commands::rollout::wait::{GRACE, POLL_INTERVAL, Wait};
 use crate::error::{CommandError, Kind};
+use crate::flags::or_empty;
 use crate::names::EnvironmentName;
 use crate::output::Output;
-use crate::text::{clean, counted, time_left};
+use crate::text::{clean, counted, now_ms, time_left, utc};
 
-pub(crate) fn line(queued: &Queued) -> String {
+/// Continues "it".
+pub(crate) fn state_words(change: &QueuedChange, now_ms: u64) -> String {
+    let at_share = or_empty(change.share().map(|share| format!(" at {share} %")));
+    match (change.waits_for, change.wait_ends_ms) {
+        (WaitsFor::Rollout, _) => "is due".to_owned(),
+        (WaitsFor::Resume, _) => format!("is paused{at_share}"),
+        (WaitsFor::Approval, _) => "waits for an approval".to_owned(),
+        (WaitsFor::Time, ends_ms) => format!("waits until {}", utc(ends_ms.unwrap_or(0))),
+        (WaitsFor::Bake, None) => format!("rolls out{at_share}"),
+        (WaitsFor::Bake, Some(ends_ms)) => {
+            format!("bakes{at_share} for {}", time_left(ends_ms.saturating_sub(now_ms)))
+        }
+        (WaitsFor::Check, _) => {
+            format!(
+                "waits{at_share} for the check {}",
+                or_empty(change.ramp.as_ref().and_then(|ramp| ramp.check.as_ref()))
+            )
+        }
+    }
+}
+
+pub(crate) fn line(queued: &Queued, at: &str) -> String {
+    let is_planned = |change: &&QueuedChange| change.waits_for != WaitsFor::Rollout || change.steps.len() > 1;
+    if let Some(change) = queued.change.as_ref().filter(is_planned) {
+        let mut state = state_words(change, now_ms());
+        if let Some(share) = change.ramp.as_ref().and_then(|ramp| ramp.shares.last()) {
+            state = format!("ramps to {share} %, and {state}");
+        } else if let [_, QueuedStep { not_before_ms: Some(end_ms), .. }] = change.steps[..] {
+            state = format!("ends at {}, and {state}", utc(end_ms));
+        }
+        return match (change.number, change.waits_for) {
+            (0, _) => format!("queued; it {state}"),
+            (number, WaitsFor::Approval) => {
+                format!(
+                    "queued as {number}; it {state}: ask a colleague to run `meridian queue show {at} {number}`"
+                )
+            }
+            (number, _) => format!("queued as {number}; it {state}"),
+        };
+    }
     let others = match queued.others {
         0 => String::new(),
         others => format!(", with {}", counted(others as usize, "other change")),
@@ -44,7 +84,10 @@ pub(crate) async fn follow(
     output: Output,
 ) -> Result<config::Release, CommandError> {
     let began = Instant::now();
-    let limit = wait.limit.unwrap_or(2 * (GRACE + Duration::from_millis(queued.begins_in_ms.unwrap_or(0))));
+    // A person or a schedule takes longer than any rollout.
+    let is_open_ended = queued.change.as_ref().is_some_and(|change| change.waits_for != WaitsFor::Rollout);
+    let usual = 2 * (GRACE + Duration::from_millis(queued.begins_in_ms.unwrap_or(0)));
+    let limit = wait.limit.unwrap_or(if is_open_ended { Duration::MAX } else { usual });
     let mut noted = String::new();
     loop {
         let news = match state(queued, client, at).await {
@@ -54,7 +97,9 @@ pub(crate) async fn follow(
                 return Ok(release);
             }
             Ok(TicketState::Dropped { why }) => {
-                let hint = format!("`meridian history {at}` shows what has changed; then repeat the command");
+                let hint = format!(
+                    "`meridian history {at}` shows what has changed; if it is still wanted, repeat the command"
+                );
                 return Err(CommandError::new(Kind::RolloutEnded, why)
                     .reason(reason::QUEUE_DROPPED)
                     .hint(hint));
@@ -121,8 +166,9 @@ mod tests {
             (1, Some(9_500), "queued behind version 42, with 1 other change; begins in 10 s"),
             (0, None, "queued behind version 42; that rollout waits for an operator"),
         ] {
-            let queued = Queued { behind_version: 42, others, begins_in_ms, ticket: String::new() };
-            assert_eq!(line(&queued), expected);
+            let queued =
+                Queued { behind_version: 42, others, begins_in_ms, ticket: String::new(), change: None };
+            assert_eq!(line(&queued, "shop/live"), expected);
         }
     }
 }

@@ -111,9 +111,6 @@ pub(crate) struct Judgement {
     /// False while a longer wait can still change the result.
     #[serde(skip)]
     pub(crate) is_final: bool,
-    /// The version went to all regions, and too many clients reject it.
-    #[serde(skip)]
-    pub(crate) is_rejected: bool,
     /// What holds the wait, if that is unlikely to pass by itself.
     #[serde(skip)]
     pub(crate) obstacle: Option<String>,
@@ -210,7 +207,6 @@ impl Watch {
         Judgement {
             result,
             is_final: verdict == Verdict::Ended || (verdict != Verdict::Pending && !arrival.is_counting),
-            is_rejected: verdict == Verdict::Rejected,
             obstacle,
             longest_time,
             verdict: verdict_name(verdict),

@@ -303,7 +303,7 @@ fn cluster(runbooks: &str) -> Vec<Rule> {
             &format!("{} > 0", aggregate("max", &["action"], INTERVENTIONS)),
             "0m",
             TICKET,
-            "a check, a ramp or an alert has made an automatic {{ $labels.action }}",
+            "the cluster has made an automatic {{ $labels.action }}",
         ),
         alert(
             "MeridianStopRefused",

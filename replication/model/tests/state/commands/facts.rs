@@ -1,11 +1,14 @@
 //! Proptest strategies for histories of state version 4: writes with facts, pins and a queue.
 
-use meridian_model::command::Amendment;
-use meridian_model::facts::{ChangedId, ChangedIds, DroppedChange, Facts, ObjectEdit, Origin, Seen};
+use meridian_model::command::{Amendment, PendingChange};
+use meridian_model::facts::{
+    ChangedId, ChangedIds, Cleared, DroppedChange, Facts, ObjectEdit, Origin, Seen, TakenStep,
+};
 use meridian_model::id_list::IdListChange;
 use meridian_model::mirror::{MirrorChange, Source};
 use meridian_model::pin::{Cause, Field, Pin, PinMode, Pinned, StopValue};
 use meridian_model::published::{Publication, Published, flag_hash};
+use meridian_model::queue::plan::{Approval, Clearance, Plan, Ramp, Start, Step};
 use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 use meridian_model::rollout::Overrides;
 use meridian_model::{Command, Digest, Format, KeyHash, Mutation, RequestId, State};
@@ -81,8 +84,30 @@ fn facts() -> impl Strategy<Value = Facts> {
             fingerprint: (n == 6).then_some([6; 8]),
             publications,
             leaving_pins: Vec::from_iter((n == 7).then_some(0)),
+            cleared: (n != 1)
+                .then_some(Cleared { clearance: Clearance::ALL[n as usize % Clearance::ALL.len()], head: n }),
+            step: (n == 2).then(|| TakenStep { steps_done: 0, digests: vec![Some(Digest([3; 32]))] }),
             ..Facts::new(origin, format!("operator {}", n % 2))
         })
+}
+
+/// Half of them wait only for a rollout.
+fn plan(n: u64) -> Plan {
+    let later = |start| vec![Step { start, change: ObjectChange::Switch(false) }];
+    let ramp = Ramp {
+        shares: vec![0, 100, 5_000],
+        bake_s: 2,
+        check: Some("errors".into()),
+        baked_at: None,
+        pass: None,
+    };
+    match n >> 8 & 7 {
+        0 => Plan { approval: Approval::Wanted, ..Plan::default() },
+        1 => Plan { start: Start::At(n >> 24), approval: Approval::Waived, is_now: true, ..Plan::default() },
+        2 => Plan { later: later(Start::Closing(n >> 16)), ..Plan::default() },
+        3 => Plan { start: Start::Baked, later: later(Start::Baked), ramp: Some(ramp), ..Plan::default() },
+        _ => Plan::default(),
+    }
 }
 
 fn queued() -> impl Strategy<Value = QueuedChange> {
@@ -111,6 +136,8 @@ fn queued() -> impl Strategy<Value = QueuedChange> {
         overrides: Overrides { again: n % 3 == 0, ..Overrides::default() },
         time_ms: 0,
         is_paused: false,
+        plan: plan(n),
+        halt: None,
     })
 }
 
@@ -126,6 +153,14 @@ fn mutation() -> impl Strategy<Value = Mutation> {
         4 => queued().prop_map(|change| Amendment::Enqueue(Box::new(change))),
         1 => names().prop_map(Amendment::RemoveQueued),
         1 => Just(Amendment::ResumeQueue),
+        2 => select(vec![
+            PendingChange::SetApprovals(true),
+            PendingChange::SetApprovals(false),
+            PendingChange::Approve { number: 0, principal: "4567".into() },
+            PendingChange::Pause,
+            PendingChange::Pass { number: 0, steps_done: 0, has_baked: true },
+        ])
+        .prop_map(Amendment::Pending),
         1 => any::<bool>().prop_map(Amendment::SetLargeDocuments),
         1 => (2..6_u32).prop_map(Amendment::SetKeptReleases),
         2 => select(vec![
@@ -164,6 +199,14 @@ pub fn command() -> impl Strategy<Value = Command> {
 pub fn aim(command: &mut Command, state: &State) {
     let Some(facts) = &mut command.facts else { return };
     let first = state.directory().queue(&at()).next().map_or(0, |(number, _)| number);
+    if let Mutation::Amend {
+        amendment:
+            Amendment::Pending(PendingChange::Approve { number, .. } | PendingChange::Pass { number, .. }),
+        ..
+    } = &mut command.mutation
+    {
+        *number = first;
+    }
     facts.takes.fill(first);
     facts.drops.iter_mut().for_each(|dropped| dropped.number = first);
     facts.leaving_pins.fill(state.directory().pins(&at()).next().map_or(0, |(number, _)| number));

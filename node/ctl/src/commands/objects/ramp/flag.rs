@@ -1,7 +1,7 @@
 //! A flag as one version has it.
 
 use meridian_client::proto::admin::ListObjectsRequest;
-use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Edit, Objects, Origin, edit};
+use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Edit, Objects, edit};
 use meridian_client::{Client, Error};
 use serde_json::Value;
 
@@ -15,15 +15,10 @@ pub(in crate::commands::objects) struct Flag {
     pub(super) id: String,
     pub(in crate::commands::objects) name: String,
     pub(super) version: u64,
-    /// Parsed, because a publish may change only its layout.
-    pub(super) content: Value,
     /// Whether a running rollout may carry its last change.
     pub(super) is_staged: bool,
-    pub(super) has_rollout: bool,
     /// The version of its last change. 0 if the node does not know it.
     changed_in: u64,
-    /// The origin whose files the environment follows.
-    pub(super) source: Origin,
     /// Who has stopped it, and why.
     pub(super) stop: Option<String>,
     rules: Value,
@@ -79,16 +74,12 @@ impl Flag {
         let environment = described.environment.unwrap_or_default();
         let changed_in = additions.last_change.and_then(|entry| Some(entry.release?.version));
         let stop = environment.pins.iter().rfind(|pin| pin.id == object.id && !pin.gives.is_empty());
-        let as_text = |_| Value::from(String::from_utf8_lossy(&object.text));
         Ok(Self {
             name: additions.name,
             version: listed.release.ok_or(Error::Malformed { missing: "release" })?.version,
-            content: serde_json::from_slice(&object.text).unwrap_or_else(as_text),
             is_staged: described.rollout > 0
                 && changed_in.map_or(described.last_changes_pending, |version| version >= described.rollout),
-            has_rollout: described.rollout > 0,
             changed_in: changed_in.unwrap_or(0),
-            source: environment.source(),
             rules: serde_json::from_slice(&additions.rules).unwrap_or_default(),
             stop: stop.map(|pin| pin.text.clone()),
             id: object.id,
@@ -113,6 +104,12 @@ impl Flag {
     /// Who gets what, as `flag list` and the console say it.
     pub(super) fn summary(&self) -> &str {
         self.rules["summary"].as_str().unwrap_or_default()
+    }
+
+    /// The last line of an edit.
+    pub(in crate::commands::objects) fn who_has(&self) -> String {
+        let when = if self.is_staged { "once its rollout is done" } else { "now" };
+        format!("who gets {} {when}: {}", self.name, self.summary())
     }
 
     pub(super) fn share(&self, at: &EnvironmentName) -> Result<Share, CommandError> {
@@ -196,10 +193,6 @@ impl Flag {
         let share = self.share(at)?;
         let rules = if share.percent() == percent { self.rules.clone() } else { share.rules_with(percent) };
         Ok(self.edit(|edit| edit.content = Some(edit::Content::Rules(rules.to_string().into()))))
-    }
-
-    pub(super) fn stop(&self) -> Objects {
-        self.edit(|edit| edit.active = Some(false))
     }
 
     /// A ramp never switches a flag on, because a job that runs again would undo a colleague's kill switch.

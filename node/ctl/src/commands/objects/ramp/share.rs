@@ -108,6 +108,11 @@ impl Share {
         self.flag
     }
 
+    /// The edit that sets the share, for a flag that has its rule already.
+    pub(super) fn adjustment(&self, percent: f64) -> Value {
+        json!({"set_share": {"number": self.position + 1, "share": self.as_stored(percent)}})
+    }
+
     /// It is its own inverse.
     fn as_stored(&self, percent: f64) -> f64 {
         if self.is_reversed { rest(percent) } else { percent }

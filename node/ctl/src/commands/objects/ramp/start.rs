@@ -1,37 +1,61 @@
-//! Refuses a ramp that could not finish, or could not stop its flag. Dry runs let the nodes judge each step and the stop.
+//! Plans the steps of a ramp, and refuses one that could not finish, or could not stop its flag.
 
-use meridian_client::proto::admin_v2::{Mode, Origin, WhenBusy, WriteRequest, WriteResponse};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{self, Mode, Objects, Timing, WriteRequest, WriteResponse};
 use meridian_client::proto::rule;
-use meridian_client::with_details;
+use meridian_client::{Client, with_details};
 use serde_json::Value;
 
-use super::climb::Plan;
-use super::launch::{OnCluster, is_staged};
+use super::{Flag, Ramp};
 use crate::commands::objects::change::with_hint;
-use crate::commands::operators::is_publisher_of;
+use crate::commands::operators::{self, is_publisher_of};
+use crate::commands::queue::check::stop_request;
+use crate::commands::write;
 use crate::error::{CommandError, Kind};
+use crate::flags::{Retry, or_empty};
 use crate::text::{millis, now_ms, shell_word, time_left};
 
-/// Returns the steps that are left.
-pub(super) async fn check(launch: &OnCluster<'_>, plan: &Plan<'_>) -> Result<Vec<f64>, CommandError> {
-    let refused = |error: CommandError| error.about("the ramp does not begin");
-    let steps = steps_left(launch, plan).map_err(refused)?;
-    check_steps(launch, plan, &steps).await.map_err(refused)?;
-    check_stop(launch).await.map_err(refused)?;
-    Ok(steps)
+/// The check of a ramp that its own command runs.
+const OWN_CHECK: &str = "own-script";
+
+const REFUSED: &str = "the ramp does not begin";
+
+pub(super) struct Start {
+    /// Those above the present share.
+    pub(super) steps: Vec<f64>,
+    pub(super) first: Objects,
+    pub(super) timing: Timing,
 }
 
-fn steps_left(launch: &OnCluster<'_>, plan: &Plan<'_>) -> Result<Vec<f64>, CommandError> {
-    let at = &launch.ramp.environment;
-    let flag = &launch.flag;
+impl Start {
+    pub(super) fn request(&self, ramp: &Ramp, flag: &Flag) -> WriteRequest {
+        let mut options = ramp.terms.options(flag.version);
+        options.timing = Some(self.timing.clone());
+        // A stop or a switch since the flag was read is then a conflict.
+        options.automatic = true;
+        write::request(&ramp.environment, What::Objects(self.first.clone()), options, &Retry::default())
+    }
+}
+
+pub(super) fn plan(ramp: &Ramp, flag: &Flag) -> Result<Start, CommandError> {
+    steps(ramp, flag).map_err(|error| error.about(REFUSED))
+}
+
+pub(super) async fn check(
+    client: &Client,
+    ramp: &Ramp,
+    flag: &Flag,
+    start: &Start,
+) -> Result<(), CommandError> {
+    check_token(client, ramp, flag, start).await.map_err(|error| error.about(REFUSED))?;
+    check_stop(client, ramp, flag).await.map_err(|error| error.about(REFUSED))
+}
+
+fn steps(ramp: &Ramp, flag: &Flag) -> Result<Start, CommandError> {
+    let at = &ramp.environment;
     let id = shell_word(&flag.id);
     let share = flag.share(at)?;
     let percent = share.percent();
-    if flag.source != Origin::Unspecified {
-        let owner = if flag.source == Origin::Mirror { "a mirror" } else { "`meridian apply`" };
-        return Err(CommandError::local(format!("{owner} owns the flags of {at}"))
-            .hint("raise the percentage at the source, and let an alert stop the flag"));
-    }
     if let Some(why) = flag.why_inactive(at, 0.0) {
         return Err(CommandError::local(why));
     }
@@ -41,53 +65,59 @@ fn steps_left(launch: &OnCluster<'_>, plan: &Plan<'_>) -> Result<Vec<f64>, Comma
         ))
         .hint("give its strategy another stickiness"));
     }
-    if plan.steps.iter().all(|step| *step < percent) {
+    if ramp.steps.iter().all(|step| *step < percent) {
         return Err(CommandError::local(format!("{id} is at {percent} %, which is above the last step"))
             .hint(format!("{} lowers it", flag.ramp_to_zero(at))));
     }
-    Ok(plan.steps.iter().copied().filter(|step| *step > percent).collect())
+    let steps: Vec<_> = ramp.steps.iter().copied().filter(|step| *step > percent).collect();
+    let mut planned = admin_v2::Ramp::default();
+    planned.shares = [percent].into_iter().chain(steps.iter().copied()).collect();
+    // A last step that changes nothing lets the one before it be checked.
+    if !ramp.unchecked || steps.is_empty() {
+        planned.shares.push(steps.last().copied().unwrap_or(percent));
+    }
+    planned.adjustments =
+        planned.shares[2..].iter().map(|it| share.adjustment(*it).to_string().into()).collect();
+    planned.bake_ms = ramp.bake.map_or(0, millis);
+    planned.check = if ramp.run.is_some() { OWN_CHECK.to_owned() } else { or_empty(ramp.require.as_ref()) };
+    let first = flag.with_share(at, planned.shares[1])?;
+    let mut timing = Timing::default();
+    timing.ramp = Some(planned);
+    Ok(Start { steps, first, timing })
 }
 
-async fn check_steps(launch: &OnCluster<'_>, plan: &Plan<'_>, steps: &[f64]) -> Result<(), CommandError> {
-    let at = &launch.ramp.environment;
+/// A ramp outlasts its author's token, but a check that cannot report would leave the flag without a guard.
+async fn check_token(client: &Client, ramp: &Ramp, flag: &Flag, start: &Start) -> Result<(), CommandError> {
+    let at = &ramp.environment;
+    let operator = operators::own(client).await?;
     // A dry run also passes for a reader.
-    if !is_publisher_of(&launch.operator, at) {
+    if !is_publisher_of(&operator, at) {
         return Err(CommandError::new(Kind::NotAllowed, format!("it needs a publisher of {at}")));
     }
-    let mut needed_ms = if launch.flag.share(at)?.percent() > 0.0 { millis(plan.bake) } else { 0 };
-    for step in steps {
-        let tried = dry_run(launch, launch.step_request(*step)?).await;
-        let tried = tried.map_err(|error| error.about(&format!("at {step} %")))?;
-        needed_ms += millis(plan.bake) + tried.schedule.map_or(0, |schedule| schedule.blocks_for_ms);
-    }
-    let expires_at_ms = launch.operator.base.as_ref().and_then(|token| token.expires_at_ms);
+    let tried = dry_run(client, ramp, start.request(ramp, flag)).await?;
+    let (bake_ms, stages_ms) = (ramp.bake.map_or(0, millis), tried.schedule.map_or(0, |it| it.blocks_for_ms));
+    let needed_ms = bake_ms + (bake_ms + stages_ms) * start.steps.len() as u64;
+    let expires_at_ms = operator.base.and_then(|token| token.expires_at_ms).filter(|_ms| ramp.run.is_some());
     match expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms())) {
         Some(left_ms) if left_ms <= needed_ms => {
             let text =
                 format!("it takes {}, and the token expires in {}", time_left(needed_ms), time_left(left_ms));
             Err(CommandError::new(Kind::NotAllowed, text)
-                .hint("use a token that lasts, or name fewer steps at a time"))
+                .hint("use a token that lasts, or --require with `meridian queue check`"))
         }
         Some(_) | None => Ok(()),
     }
 }
 
-async fn check_stop(launch: &OnCluster<'_>) -> Result<(), CommandError> {
-    let id = &launch.flag.id;
-    let tried = dry_run(launch, launch.stop_request("dry run")).await?;
+async fn check_stop(client: &Client, ramp: &Ramp, flag: &Flag) -> Result<(), CommandError> {
+    let id = &flag.id;
+    let tried = dry_run(client, ramp, stop_request(&ramp.environment, id, "dry run")).await?;
     let doubts = [rule::STOP_GUESSED, rule::STOP_UNFORCED, rule::STOP_UNGUARDED, rule::PIN_FULL];
     if let Some(doubt) = tried.warnings.iter().find(|warning| doubts.contains(&warning.rule.as_str())) {
         return Err(CommandError::local(format!("stopping {id} would not be safe: {}", doubt.message)));
     }
-    if is_staged(&tried) {
-        return Err(CommandError::new(
-            Kind::NotAllowed,
-            format!("this policy-only token cannot stop {id} immediately"),
-        )
-        .hint("upgrade the leader, or use a token that may skip the stages"));
-    }
     let parsed = |json: &str| serde_json::from_str::<Value>(json).ok();
-    let launched = parsed(&launch.flag.share(&launch.ramp.environment)?.launched);
+    let launched = parsed(&flag.share(&ramp.environment)?.launched);
     match tried.stops.first() {
         None => Err(CommandError::local(format!("the node does not confirm that it can stop {id}"))
             .hint("upgrade all nodes, and run `meridian upgrade finish`")),
@@ -99,14 +129,13 @@ async fn check_stop(launch: &OnCluster<'_>) -> Result<(), CommandError> {
     }
 }
 
-async fn dry_run(launch: &OnCluster<'_>, mut request: WriteRequest) -> Result<WriteResponse, CommandError> {
-    let options = request.options.get_or_insert_default();
-    options.set_mode(Mode::DryRun);
-    let is_now = options.pace.is_some();
-    // A running rollout only delays a step.
-    if !is_now {
-        options.set_when_busy(WhenBusy::Queue);
-    }
-    let tried = with_details(launch.client.write(request)).await;
-    tried.map_err(|error| with_hint(*error, &launch.ramp.environment, is_now, true))
+async fn dry_run(
+    client: &Client,
+    ramp: &Ramp,
+    mut request: WriteRequest,
+) -> Result<WriteResponse, CommandError> {
+    request.options.get_or_insert_default().set_mode(Mode::DryRun);
+    with_details(client.write(request))
+        .await
+        .map_err(|error| with_hint(*error, &ramp.environment, false, true))
 }

@@ -1,0 +1,249 @@
+//! The entries of a queue in `meridian.admin.v2`: their timing, their description, and the amendments of their plans.
+
+use std::sync::Arc;
+
+use meridian_flags::description::{Values, describe};
+use meridian_flags::objects::{Id, Index, ObjectError};
+use meridian_flags::{rules, stop_values};
+use meridian_model::command::PendingChange;
+use meridian_model::credential::ApprovalRight;
+use meridian_model::pin::names;
+use meridian_model::queue::plan::{Approval, MAX_AHEAD_MS, MAX_STEPS, Ramp, Start, Step, Wait};
+use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange};
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Refusal, Role, Shown};
+use meridian_proto::{admin_v2 as pb, reason};
+use meridian_replication::failpoint::planted;
+use meridian_serve::grpc::lookup;
+use meridian_serve::grpc::status::because;
+use meridian_serve::objects::QuestionError;
+use tonic::{Code, Status};
+
+use super::objects::newest;
+use super::wire;
+use crate::admin::caller::Caller;
+use crate::admin::objects::index;
+use crate::status;
+use crate::writes::{Timing, after_each, describe_queued};
+
+/// A refusal names no more flags.
+const MAX_NAMED: usize = 20;
+
+pub(super) fn timing(given: pb::Timing) -> Result<Timing, Status> {
+    let time = |time_ms: u64| (time_ms > 0).then_some(time_ms);
+    let mut timing = Timing {
+        not_before_ms: time(given.not_before_ms),
+        until_ms: time(given.until_ms),
+        ..Timing::default()
+    };
+    let Some(pb::Ramp { shares, adjustments, bake_ms, check, .. }) = given.ramp else { return Ok(timing) };
+    let steps = adjustments.len() + 1;
+    // The repetition of the last step does not count.
+    if steps > MAX_STEPS + 1 || bake_ms.saturating_mul(steps as u64) > MAX_AHEAD_MS {
+        return Err(Status::invalid_argument(format!(
+            "a ramp has at most {MAX_STEPS} steps, and bakes for at most 30 days"
+        )));
+    } else if shares.len() != steps + 1 || !shares.iter().all(|share| (0.0..=100.0).contains(share)) {
+        return Err(Status::invalid_argument("a ramp needs a percentage for its start and for each step"));
+    }
+    let step = |json| Step {
+        start: Start::Baked,
+        change: ObjectChange::Edit(Edit { kind: EditKind::Adjust, json, active: None }),
+    };
+    timing.later = adjustments.into_iter().map(step).collect();
+    timing.ramp = Some(Ramp {
+        shares: shares.iter().map(|share| (share * 100.0).round() as u32).collect(),
+        bake_s: bake_ms.div_ceil(1_000),
+        check: (!check.is_empty() && !planted("plans-ignore-checks"))
+            .then(|| lookup::name("check", &check))
+            .transpose()?
+            .map(|name| name.to_string()),
+        baked_at: None,
+        pass: None,
+    });
+    Ok(timing)
+}
+
+pub(super) fn entry(directory: &Directory, number: u64, change: &QueuedChange) -> pb::QueuedChange {
+    let plan = &change.plan;
+    let mut message = pb::QueuedChange::default();
+    message.number = number;
+    message.ids = change.objects.iter().map(|object| object.id.to_string()).collect();
+    message.by.clone_from(&change.by);
+    message.message = describe_queued(change);
+    message.time_ms = change.time_ms;
+    message.is_paused = change.is_paused;
+    message.ticket = wire::ticket(change.ticket);
+    let (wait, ends_ms) = match directory.wait_of(change) {
+        None => (pb::Wait::Unspecified, 0),
+        Some(Wait::Resume) => (pb::Wait::Resume, 0),
+        Some(Wait::Approval) => (pb::Wait::Approval, 0),
+        Some(Wait::Time(time_ms)) => (pb::Wait::Time, time_ms),
+        Some(Wait::Bake(left_s)) => {
+            (pb::Wait::Bake, left_s.map_or(0, |left_s| meridian_serve::now_ms() + left_s * 1_000))
+        }
+        Some(Wait::Check) => (pb::Wait::Check, 0),
+    };
+    message.set_wait(wait);
+    message.wait_ends_ms = ends_ms;
+    if let Some(halt) = &change.halt {
+        (message.why, message.halted_ms) = (halt.why.clone(), halt.time_ms);
+    }
+    if let Approval::Given { by, .. } = &plan.approval {
+        message.approved_by.clone_from(by);
+    }
+    message.steps_done = plan.steps_done;
+    let step = |start| {
+        let mut step = pb::QueuedStep::default();
+        if let Start::At(time_ms) | Start::Closing(time_ms) = start {
+            step.not_before_ms = time_ms;
+        }
+        step
+    };
+    message.steps = [plan.start].into_iter().chain(plan.later.iter().map(|it| it.start)).map(step).collect();
+    message.ramp = plan.ramp.as_ref().map(|ramp| {
+        let mut message = pb::Ramp::default();
+        message.shares = ramp.shares.iter().map(|share| f64::from(*share) / 100.0).collect();
+        message.bake_ms = ramp.bake_s * 1_000;
+        message.check = ramp.check.clone().unwrap_or_default();
+        message
+    });
+    let overrides = [
+        if plan.is_now { "skips the stages".to_owned() } else { String::new() },
+        change.overrides.describe(),
+    ];
+    message.overrides = overrides.into_iter().filter(|it| !it.is_empty()).collect::<Vec<_>>().join("; ");
+    message
+}
+
+/// Says who gets what before and after each step of an entry.
+pub(super) async fn describe_steps(
+    caller: &Caller,
+    at: &EnvironmentRef,
+    entry: &mut pb::QueuedChange,
+) -> Result<(), Status> {
+    let view = caller.view()?;
+    let change = find(&view.directory, at, entry.number)?.clone();
+    let old = index(caller, &*newest(caller, at)?.ok_or_else(|| status::nothing_published(at))?).await?;
+    let next = caller.writes().with_next_steps(&view, &caller.sender(), at, &[&change]).await?;
+    let work = move || -> Result<Vec<Vec<_>>, ObjectError> {
+        let ids: Vec<_> = change.objects.iter().map(|object| object.id.clone()).collect();
+        let later = after_each(&next, &ids, &change.plan.later)?;
+        let documents: Vec<_> = [old, next].into_iter().chain(later).collect();
+        Ok(documents
+            .windows(2)
+            .map(|pair| ids.iter().map(|id| consequence(&pair[0], &pair[1], id)).collect())
+            .collect())
+    };
+    let described = caller.access().objects.work(work).await?.map_err(QuestionError::from)?;
+    entry.steps.iter_mut().zip(described).for_each(|(step, consequences)| step.consequences = consequences);
+    Ok(())
+}
+
+fn consequence(old: &Index, new: &Index, id: &Id) -> pb::Consequence {
+    let mut message = pb::Consequence::default();
+    if old.differs(new, id) {
+        message.description = describe(old, new, id, None, Values::Shown);
+    }
+    if let Some(sides) = rules::before_and_after(old, new, id) {
+        (message.before, message.after) = (sides.before.unwrap_or_default(), sides.after.unwrap_or_default());
+    }
+    message
+}
+
+pub(super) fn approve(caller: &Caller, at: &EnvironmentRef, number: u64) -> Result<PendingChange, Status> {
+    let principal = caller.operator.token().principal();
+    if !is_approver(caller, at) {
+        Err(Status::permission_denied(format!(
+            "this takes an admin of {at}, or a publisher whose token has --approver"
+        )))
+    } else if find(&caller.view()?.directory, at, number)?.principal == principal {
+        let text = format!("change {number} is your own: ask a colleague to approve it");
+        Err(because(Code::FailedPrecondition, reason::APPROVAL_NEEDED, text))
+    } else {
+        Ok(PendingChange::Approve { number, principal })
+    }
+}
+
+/// Guards the closing steps, because without its end a sale goes on for longer than was approved.
+pub(super) fn removal(
+    caller: &Caller,
+    at: &EnvironmentRef,
+    words: Vec<String>,
+) -> Result<Vec<String>, Status> {
+    let directory = &caller.view()?.directory;
+    let is_named =
+        |change: &QueuedChange, word: &str| change.objects.iter().any(|object| names(word, &object.id));
+    let has_other =
+        |word: &str| directory.queue(at).any(|(_, other)| !other.plan.is_closing() && is_named(other, word));
+    for (number, change) in directory.queue(at).filter(|(_, change)| change.plan.is_closing()) {
+        let what = format!("change {number} is the end of an --until");
+        if words.iter().any(|word| is_named(change, word) && !has_other(word)) {
+            let text = format!("{what}: to leave the flag on, run `meridian queue remove {at} {number}`");
+            return Err(Status::invalid_argument(text));
+        } else if words.contains(&number.to_string())
+            && directory.needs_approvals(at)
+            && !is_approver(caller, at)
+        {
+            return Err(because(
+                Code::FailedPrecondition,
+                reason::APPROVAL_NEEDED,
+                format!("{what}: ask an approver to remove it"),
+            ));
+        }
+    }
+    Ok(words)
+}
+
+fn is_approver(caller: &Caller, at: &EnvironmentRef) -> bool {
+    let token = caller.operator.token();
+    token.may_in(Role::Admin, at) || token.narrowing.approvals == ApprovalRight::Approves
+}
+
+/// With approvals on, one publisher can stop only a flag that has a known safe value.
+pub(super) async fn set_approvals(
+    caller: &Caller,
+    at: &EnvironmentRef,
+    asked: pb::SetApprovals,
+) -> Result<PendingChange, Status> {
+    let is_new = asked.is_on && !caller.view()?.directory.needs_approvals(at);
+    if is_new
+        && !asked.accept_unknown_values
+        && let Some(release) = newest(caller, at)?
+        && !release.format.is_opaque()
+    {
+        let index = index(caller, &release).await?;
+        let find = move || {
+            let unknown = index.objects().iter().filter(|object| stop_values::needs_value(&index, object));
+            unknown.map(|object| Shown(&object.id).to_string()).collect::<Vec<_>>()
+        };
+        let mut unknown = caller.access().objects.work(find).await?;
+        if unknown.len() > MAX_NAMED {
+            let more = unknown.split_off(MAX_NAMED).len();
+            unknown.push(format!("and {more} more"));
+        }
+        if !unknown.is_empty() {
+            let text = format!(
+                "with approvals on, only an admin could stop these flags, because they have no known safe value: {}. Give each \
+                 one with `meridian flag value {at} FLAG --safe-value VALUE`, or add --accept-unknown-values",
+                unknown.join(", ")
+            );
+            return Err(because(Code::FailedPrecondition, reason::NO_SWITCH, text));
+        }
+    }
+    Ok(PendingChange::SetApprovals(asked.is_on))
+}
+
+fn find<'a>(
+    directory: &'a Directory,
+    at: &EnvironmentRef,
+    number: u64,
+) -> Result<&'a Arc<QueuedChange>, Status> {
+    if let Some(halt) =
+        directory.dropped(at).find(|(own, _)| *own == number).and_then(|(_, it)| it.halt.as_ref())
+    {
+        return Err(status::refusal(&Refusal::QueueDropped(halt.why.clone())));
+    }
+    let unknown = || Refusal::NotQueued { environment: at.to_string(), name: number.to_string() };
+    directory.queued(at, number).ok_or_else(|| status::refusal(&unknown()))
+}

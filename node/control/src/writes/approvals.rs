@@ -1,0 +1,116 @@
+//! Keeps the rule of approvals: one publisher alone cannot give users anything but a flag's safe value (ADR 0062).
+//!
+//! It judges the documents that a write has made, so no kind of write and no API can avoid it. The log calls a write
+//! without its verdict stale.
+
+use std::sync::Arc;
+
+use meridian_flags::mitigation::{Compass, Direction, is_safer};
+use meridian_flags::objects::{Index, changed_ids};
+use meridian_model::credential::ApprovalRight;
+use meridian_model::facts::Cleared;
+use meridian_model::queue::plan::{Clearance, DAY_MS};
+use meridian_model::rollout::Pace as LogPace;
+use meridian_model::{Document, Mutation, Role, Version};
+use meridian_replication::failpoint::planted;
+
+use super::attempt::{Attempt, Prepared};
+use super::{Author, Conflict, Kind, Pace, To, What, WriteError};
+
+/// Records in the facts why the write needs no approval, or refuses it.
+pub(super) async fn clear(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Result<(), WriteError> {
+    let at = &attempt.write.at;
+    let Some(mutation) = prepared.mutation.as_ref().filter(|it| !matches!(it, Mutation::Amend { .. })) else {
+        return Ok(());
+    };
+    if !attempt.directory.needs_approvals(at) {
+        return Ok(());
+    }
+    let clearance = Box::pin(judge(attempt, mutation)).await?;
+    let clearance =
+        clearance.ok_or_else(|| Conflict::NeedsApproval { at: at.clone(), kind: attempt.write.kind() })?;
+    if let Some(facts) = &mut prepared.facts {
+        facts.cleared = Some(Cleared { clearance, head: attempt.directory.head(at) });
+    }
+    Ok(())
+}
+
+/// The exception that the author of a write has, whatever it changes.
+pub(super) fn exemption(attempt: &Attempt<'_>) -> Option<Clearance> {
+    let Author::Operator(operator) = &attempt.sender.author else { return None };
+    let (token, options) = (operator.token(), &attempt.write.options);
+    // These kinds always reach all regions at once.
+    let is_now =
+        options.pace == Pace::Now || matches!(attempt.write.kind(), Kind::Stop | Kind::Rollback | Kind::List);
+    if token.narrowing.approvals == ApprovalRight::Skips {
+        Some(Clearance::ExemptToken)
+    } else {
+        let is_admin = token.may_in(Role::Admin, &attempt.write.at) && options.mirror.is_none();
+        (is_admin && is_now && !options.reason.trim().is_empty()).then_some(Clearance::Emergency)
+    }
+}
+
+async fn judge(attempt: &Attempt<'_>, mutation: &Mutation) -> Result<Option<Clearance>, WriteError> {
+    let kind = attempt.write.kind();
+    Ok(match mutation {
+        _ if attempt.write.options.is_approved || !attempt.queued.is_empty() => Some(Clearance::Approved),
+        _ if kind == Kind::Reconciliation => Some(Clearance::Reconciliation),
+        Mutation::StepRollout { .. } | Mutation::Rollback { to_version: 0, .. } => Some(Clearance::Abort),
+        _ if let Some(exemption) = exemption(attempt) => Some(exemption),
+        // The rule of stops has refused every value but the known one.
+        _ if kind == Kind::Stop || planted("approvals-skip-documents") && kind == Kind::Document => {
+            Some(Clearance::Safer)
+        }
+        Mutation::Publish { document, pace, .. } => {
+            let mut served = attempt.documents.served_indexes(attempt.directory).await?;
+            let settled = if let LogPace::Switch(settled) = pace { Some(&**settled) } else { None };
+            let mut is_safe = true;
+            for new in [document].into_iter().chain(settled) {
+                is_safe &= compare(attempt, served.pop(), new, is_safer).await?;
+            }
+            is_safe.then_some(Clearance::Safer)
+        }
+        Mutation::Rollback { to_version, kept, .. } => {
+            judge_rollback(attempt, *to_version, kept.as_ref()).await?
+        }
+        _ => None,
+    })
+}
+
+async fn judge_rollback(
+    attempt: &Attempt<'_>,
+    to: Version,
+    kept: Option<&Document>,
+) -> Result<Option<Clearance>, WriteError> {
+    let Attempt { directory, documents, write, .. } = *attempt;
+    let new = match kept {
+        Some(kept) => kept.clone(),
+        None => documents.stored(&*directory.find_release(&write.at, to)?).await?,
+    };
+    let newest = documents.served_indexes(directory).await?.pop();
+    if compare(attempt, newest.clone(), &new, is_safer).await? {
+        return Ok(Some(Clearance::Safer));
+    }
+    let oldest = directory.releases(&write.at, to.saturating_add(1)..Version::MAX).next();
+    let is_recent = oldest.is_some_and(|oldest| attempt.now_ms.saturating_sub(oldest.time_ms) < DAY_MS);
+    let undoes_no_mitigation = |newest: &Index, then: &Index| {
+        let compass = Compass::new(&[]);
+        changed_ids(then, newest)
+            .iter()
+            .all(|it| compass.direction(then, newest, &it.id) != Direction::Mitigation)
+    };
+    let is_plain = matches!(write.what, What::Rollback(To::Previous));
+    let is_allowed = is_plain && is_recent && compare(attempt, newest, &new, undoes_no_mitigation).await?;
+    Ok(is_allowed.then_some(Clearance::RecentRollback))
+}
+
+/// False if a document has no index.
+async fn compare(
+    attempt: &Attempt<'_>,
+    old: Option<Arc<Index>>,
+    new: &Document,
+    holds: fn(&Index, &Index) -> bool,
+) -> Result<bool, WriteError> {
+    let (Some(old), Ok(new)) = (old, attempt.documents.index(new).await?) else { return Ok(false) };
+    attempt.documents.run(move || Ok(holds(&old, &new))).await
+}

@@ -1,0 +1,174 @@
+//! Environments in which a change needs a second person.
+
+use serde_json::{Value, json};
+
+use crate::hints::advised;
+use crate::support::{Fixture, Operator, until};
+
+struct Guarded {
+    at: Fixture,
+    ann: Operator,
+    lead: Operator,
+}
+
+/// The flag `cart` is at 50 %.
+fn guarded(project: &str) -> Guarded {
+    let at = Fixture::empty(project);
+    at.run("flag create ENV cart --format flagd --share 50").ok();
+    at.run("env set ENV --approvals on").says(&["needs an approval"]);
+    let publisher = |name: &str, right: &str| {
+        at.operator(&format!("{project}-{name} --role publisher --project {project} {right}"))
+    };
+    Guarded { ann: publisher("ann", ""), lead: publisher("lead", "--approver"), at }
+}
+
+impl Guarded {
+    fn who_has(&self) -> Value {
+        self.ann.json("flag history ENV cart")["releases"][0]["after"].take()
+    }
+
+    /// Returns the number of the change.
+    fn ask(&self, by: &Operator, line: &str) -> u64 {
+        let mut change = by.json(&format!("{line} --queue"))["queued"]["change"].take();
+        assert_eq!(change["waits_for"], "approval", "{change}");
+        change["number"].take().as_u64().unwrap()
+    }
+
+    fn audit(&self) -> String {
+        self.at
+            .run(&format!(
+                "audit tail --limit 100 --project {}",
+                self.at.environment.split('/').next().unwrap()
+            ))
+            .ok()
+    }
+}
+
+#[test]
+fn change_reaches_users_only_after_a_colleague_has_approved_it() {
+    let team = guarded("approve-one");
+    team.ann.run("flag ramp ENV cart 80").fails(4, &["needs a second person", "--queue"]);
+    assert_eq!(team.ann.run("queue list ENV").ok(), "no change is queued\n");
+
+    let asked = team.ann.run("flag ramp ENV cart 80 --queue").says(&["waits for an approval"]);
+    let shown = team.lead.run(advised(&asked, "queue show")).says(&["cart: 50 % → 80 %", "approve-one-ann"]);
+    let approve = advised(&shown, "queue approve");
+    team.ann.run(approve).fails(6, &["--approver"]);
+    assert_eq!(team.who_has(), "50 %");
+    team.lead.run(approve).ok();
+    until("the change is released", || team.who_has() == "80 %");
+    team.ann.run("history ENV").says(&["approved by approve-one-lead"]);
+
+    let own = team.ask(&team.lead, "flag ramp ENV cart 90");
+    team.lead.run(&format!("queue approve ENV {own}")).fails(4, &["your own"]);
+}
+
+#[test]
+fn no_kind_of_write_avoids_the_approval() {
+    let team = guarded("approve-kinds");
+    let launched =
+        json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
+    team.ann.run("flag ramp ENV cart 10").ok();
+    team.at.write("ENV.flagd.json", json!({"flags": {"cart": launched}}));
+    team.at.write("ids.txt", "u-1\n");
+    for line in [
+        "flag allow ENV cart u-1",
+        "flag create ENV banner --share 100",
+        "flag value ENV cart --safe-value true",
+        "flag delete ENV cart --accept emptied",
+        "flag ramp ENV cart 80 --now --reason hurry",
+        "flag stop ENV cart --value true",
+        "flag rollback ENV cart --to 1",
+        "rollback ENV",
+        "rollback ENV --to 1",
+        "publish ENV DIR/ENV.flagd.json --over cart",
+        "list add ENV staff DIR/ids.txt",
+    ] {
+        team.ann.run(line).fails(4, &["needs a second person"]);
+    }
+    std::fs::remove_file(team.at.path("ids.txt")).unwrap();
+    team.ann.run("apply DIR --over cart").fails(4, &["--skips-approval"]);
+    team.ann.run("env set ENV --approvals off").fails(6, &[]);
+    team.at.run("flag ramp ENV cart 80").fails(4, &["needs a second person"]);
+    assert_eq!(team.who_has(), "10 %");
+}
+
+#[test]
+fn making_things_safer_and_the_named_exceptions_need_nobody() {
+    let team = guarded("approve-safer");
+    for line in
+        ["flag create ENV dark", "flag ramp ENV cart 20", "flag deny ENV cart u-1", "flag stop ENV cart"]
+    {
+        team.ann.run(line).ok();
+    }
+    team.ann.run("flag resume ENV cart").fails(4, &["needs a second person"]);
+    team.at.run("flag resume ENV cart --now --reason INC-1").ok();
+    let pipeline =
+        team.at.operator("approve-safer-ci --role publisher --project approve-safer --skips-approval");
+    pipeline.run("flag create ENV banner --share 5").ok();
+    team.ann.run("rollback ENV").ok();
+    let audit = team.audit();
+    for exception in [
+        "only gives users the safe value",
+        "emergency override",
+        "an exempt token",
+        "rollback of a recent change",
+    ] {
+        assert!(audit.contains(exception), "{exception}: {audit}");
+    }
+}
+
+#[test]
+fn other_change_of_the_flag_drops_a_request_and_says_so() {
+    let team = guarded("approve-dropped");
+    for (line, why) in
+        [("flag ramp ENV cart 20", "changed flag/cart"), ("flag stop ENV cart", "switched flag/cart off")]
+    {
+        let number = team.ask(&team.ann, "flag ramp ENV cart 80");
+        team.lead.run(line).says(&["queue/dropped"]);
+        team.lead.run(&format!("queue approve ENV {number}")).fails(13, &[why]);
+        team.ann.run(&format!("queue show ENV {number}")).says(&["was dropped", why]);
+    }
+    team.ann.run("queue list").says(&["approve-dropped/live", "was dropped"]);
+    assert!(team.audit().contains("approve-dropped-lead changed flag/cart"));
+}
+
+#[test]
+fn only_an_approver_cancels_the_end_of_a_sale() {
+    let team = guarded("approve-end");
+    team.ann.run("flag disable ENV cart").ok();
+    let sale =
+        team.ask(&team.ann, &format!("flag enable ENV cart --until {}", crate::schedules::in_seconds(3_600)));
+    team.lead.run(&format!("queue approve ENV {sale}")).ok();
+    until("the sale begins", || team.who_has() == "50 %");
+    for removal in ["cart", "--all"] {
+        team.ask(&team.ann, "flag ramp ENV cart 80");
+        team.ann.run(&format!("queue remove ENV {removal}")).says(&["1 queued change left"]);
+    }
+    let by_name = team.ann.run("queue remove ENV cart").fails(1, &["the end of an --until"]);
+    team.ann.run(advised(&by_name, "queue remove")).fails(4, &["ask an approver"]);
+    team.lead.run(advised(&by_name, "queue remove")).says(&["0 queued changes left"]);
+}
+
+#[test]
+fn revocation_drops_a_request_or_takes_its_approval_back() {
+    let team = guarded("approve-revoked");
+    let tomorrow = crate::schedules::in_seconds(86_400);
+    let number = team.ask(&team.ann, &format!("flag ramp ENV cart 80 --at {tomorrow}"));
+    team.lead.run(&format!("queue approve ENV {number}")).says(&["waits until"]);
+    team.at.run("operator revoke approve-revoked-lead").ok();
+    team.at.run("queue list ENV").says(&["waits for an approval"]);
+    team.at.run("operator revoke approve-revoked-ann").ok();
+    team.at.run("queue list ENV").says(&["no change is queued", "was revoked"]);
+}
+
+#[test]
+fn approvals_begin_only_when_each_flag_can_be_stopped_alone() {
+    let at = Fixture::empty("approve-unknown");
+    let theme = json!({"state": "ENABLED", "variants": {"a": "a", "b": "b"}, "defaultVariant": "a"});
+    at.admin.with_file("publish ENV FILE --format flagd", &json!({"flags": {"theme": theme}})).ok();
+    at.run("env set ENV --approvals on").fails(1, &["flag/theme", "--safe-value", "--accept-unknown-values"]);
+    at.run("env set ENV --approvals on --accept-unknown-values").ok();
+    at.run("flag stop ENV theme --value b").fails(4, &["--reason"]);
+    at.run("flag stop ENV theme --value b --reason INC-1").ok();
+}

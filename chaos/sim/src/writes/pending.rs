@@ -36,7 +36,7 @@ use super::{Order, backup_path, order_restore};
 use crate::plan::Plan;
 use crate::{machine, nodes};
 
-const STEPS: u64 = 70;
+const STEPS: u64 = 120;
 const ENVIRONMENT: &str = "approved";
 const SHARES: [u64; 4] = [20, 40, 60, 80];
 const MINUTE_MS: u64 = 60_000;
@@ -47,6 +47,9 @@ const LAUNCHED: [Flag; 2] = [FLAGS[0], FLAGS[1]];
 
 /// Lets a tick and the queue's task see what has happened.
 const SETTLE: Duration = Duration::from_millis(1_500);
+
+/// The cluster follows a jump of its clocks only after ten seconds.
+const JUMP_TIME: Duration = Duration::from_secs(13);
 
 #[derive(Clone, Copy, Debug)]
 enum Step {
@@ -145,7 +148,11 @@ pub(super) async fn run(
 
 impl Run {
     async fn step(&mut self) -> Result<()> {
-        let flag = LAUNCHED[self.random.below(LAUNCHED.len())];
+        // A flag with a queued change refuses a second one, so the other flag is more likely.
+        let is_queued = |flag: &Flag| self.entries.values().any(|entry| entry.flag == *flag);
+        let free = LAUNCHED.into_iter().find(|flag| !is_queued(flag));
+        let any = LAUNCHED[self.random.below(LAUNCHED.len())];
+        let flag = if self.random.one_in(2) { any } else { free.unwrap_or(any) };
         let by = OPERATORS[self.random.below(2)];
         let is_staged = self.calls.stage().await?.is_some();
         if is_staged && self.random.one_in(8) {
@@ -160,11 +167,11 @@ impl Run {
         } else {
             match self.random.below(20) {
                 0..3 => self.act_alone(by, flag).await?,
-                3 => self.stop(by, flag).await?,
-                4..9 => self.ask(by, flag).await?,
-                9..12 => self.approve().await?,
+                3 if self.random.one_in(2) => self.stop(by, flag).await?,
+                3..8 => self.ask(by, flag).await?,
+                8..12 => self.approve().await?,
                 12..15 => self.pass().await?,
-                15 | 16 => self.move_clocks(),
+                15 | 16 => self.move_clocks().await,
                 17 => self.resume_queue().await?,
                 18 => self.orders.borrow_mut().push(Order::CrashLeader),
                 _ => self.calls.move_leader(nodes::id(self.random.below(self.plan.nodes()))).await,
@@ -272,7 +279,8 @@ impl Run {
             Err(Error::Refused { .. }) => None,
             Err(error) => return Err(error.into()),
         };
-        if let Some(change) = queued {
+        // A change that only waits for a rollout has needed no approval, so it must expose nobody.
+        if let Some(change) = queued.filter(|it| it.wait() != Wait::Unspecified) {
             let entry = Entry {
                 flag,
                 by,
@@ -321,7 +329,7 @@ impl Run {
         Ok(())
     }
 
-    fn move_clocks(&mut self) {
+    async fn move_clocks(&mut self) {
         let jump_ms = if self.random.one_in(4) { 200 } else { 40 } * MINUTE_MS;
         self.note(format!("  the clocks jump by {} min", jump_ms / MINUTE_MS));
         self.ahead_ms += jump_ms as i64;
@@ -329,6 +337,7 @@ impl Run {
             machine::set_wall_clock(host, self.ahead_ms);
         }
         self.entries.values_mut().for_each(|entry| entry.has_pass = false);
+        sleep(JUMP_TIME).await;
     }
 
     async fn resume_queue(&mut self) -> Result<()> {

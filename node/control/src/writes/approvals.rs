@@ -5,10 +5,11 @@
 
 use std::sync::Arc;
 
-use meridian_flags::mitigation::{Compass, Direction, is_safer};
+use meridian_flags::mitigation::{Compass, Direction, is_safe_when_off, is_safer};
 use meridian_flags::objects::{Index, changed_ids};
 use meridian_model::credential::ApprovalRight;
 use meridian_model::facts::Cleared;
+use meridian_model::queue::ObjectChange;
 use meridian_model::queue::plan::{Clearance, DAY_MS};
 use meridian_model::rollout::Pace as LogPace;
 use meridian_model::{Document, Mutation, Role, Version};
@@ -64,9 +65,12 @@ async fn judge(attempt: &Attempt<'_>, mutation: &Mutation) -> Result<Option<Clea
         Mutation::Publish { document, pace, .. } => {
             let mut served = attempt.documents.served_indexes(attempt.directory).await?;
             let settled = if let LogPace::Switch(settled) = pace { Some(&**settled) } else { None };
+            // Disabling a flag that is stopped in one of the documents moves nobody there.
+            let disables = matches!(&attempt.write.what, What::Objects { changes, .. } if changes.iter().all(|it| it.change == ObjectChange::Switch(false)));
+            let holds = if disables { is_safe_to_disable } else { is_safer };
             let mut is_safe = true;
             for new in [document].into_iter().chain(settled) {
-                is_safe &= compare(attempt, served.pop(), new, is_safer).await?;
+                is_safe &= compare(attempt, served.pop(), new, holds).await?;
             }
             is_safe.then_some(Clearance::Safer)
         }
@@ -102,6 +106,10 @@ async fn judge_rollback(
     let is_plain = matches!(write.what, What::Rollback(To::Previous));
     let is_allowed = is_plain && is_recent && compare(attempt, newest, &new, undoes_no_mitigation).await?;
     Ok(is_allowed.then_some(Clearance::RecentRollback))
+}
+
+fn is_safe_to_disable(old: &Index, new: &Index) -> bool {
+    changed_ids(old, new).iter().all(|it| is_safe_when_off(old, &it.id)) || is_safer(old, new)
 }
 
 /// False if a document has no index.

@@ -4,6 +4,7 @@ use meridian_api::views::{QueuedChange, WaitsFor};
 use meridian_client::proto::reason;
 use meridian_client::{Error, Outcome, with_details};
 use tokio::time::{Instant, sleep};
+use uuid::Uuid;
 
 use super::start::Start;
 use super::{Flag, Ramp};
@@ -92,7 +93,6 @@ pub(super) async fn begin(
     start: &Start,
 ) -> Result<QueuedChange, CommandError> {
     let at = checker.at;
-    let request = start.request(ramp, flag);
     let share = flag.share(at)?.percent();
     match checker.verdict(&flag.id, share).await {
         Verdict::Failed(why) if share > 0.0 => {
@@ -103,7 +103,19 @@ pub(super) async fn begin(
         }
         Verdict::Passed | Verdict::NoResult(_) => {}
     }
-    let written = match with_details(checker.client.write(request)).await {
+    let mut request = start.request(ramp, flag);
+    // One id for all attempts, because an outcome may be unknown.
+    request.request_id = Uuid::new_v4().to_string();
+    let written = loop {
+        match with_details(checker.client.write(request.clone())).await {
+            Err(error) if error.error.is_retryable() => {
+                checker.output.warn(&format!("still waiting: {}", error.error))
+            }
+            written => break written,
+        }
+        sleep(LOOK_INTERVAL).await;
+    };
+    let written = match written {
         Ok(written) => written,
         Err(error) if matches!(&error.error, Error::Refused { reason, .. } if reason == reason::OBJECT_CONFLICT) =>
         {

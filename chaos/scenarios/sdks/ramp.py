@@ -51,7 +51,9 @@ def main() -> None:
     meridian("flag", "create", AT, "cart", "--format", "flagd", "--wait", "regions")
     sdk = Flagd(Address(host=os.environ["CHAOS_HOST"], key=meridian("key", "create", AT)))
     meridian("flag", "ramp", AT, "cart", ",".join(map(str, STEPS)), "--bake", f"{BAKE_S}s", "--require", "errors")
-    with subprocess.Popen([MERIDIAN, "queue", "check", AT, "errors", "--run=true", "--every=2s", "--follow"], env=OPERATOR) as check:
+    with subprocess.Popen(
+        [MERIDIAN, "queue", "check", AT, "errors", "--run=true", "--every=2s", "--follow"], env=OPERATOR
+    ) as check:
         try:
             seen = watch(sdk)
         finally:
@@ -65,8 +67,7 @@ def main() -> None:
     releases = json.loads(meridian("flag", "history", AT, "cart", "--output", "json"))["releases"][::-1]
     gaps_s = [(new["time_ms"] - old["time_ms"]) / 1000 for old, new in pairwise(releases[1:])]
     tell("each step is one version", [len(releases) == 1 + len(STEPS)], len(releases))
-    # The bake time is counted in ticks, and the first may come immediately.
-    tell("each step bakes before the next", [gap_s >= BAKE_S - 1 for gap_s in gaps_s], gaps_s)
+    tell("each step bakes before the next", [gap_s >= BAKE_S for gap_s in gaps_s], gaps_s)
 
 
 if __name__ == "__main__":

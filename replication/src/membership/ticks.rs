@@ -40,7 +40,7 @@ pub(crate) async fn run(cluster: Arc<Coordinator>) {
     let _: ((), ()) = join(comparing, commit_ticks(&cluster)).await;
 }
 
-/// With a rollout policy, ticks measure bake times. So they must not pile up without a majority and commit
+/// With a rollout policy or a ramp, ticks measure bake times. So they must not pile up without a majority and commit
 /// together, or closely follow a late tick or one of the previous leader.
 async fn commit_ticks(cluster: &Arc<Coordinator>) {
     let last_tick = || cluster.catalog.view().tallied.map(|(index, _)| index);
@@ -53,7 +53,9 @@ async fn commit_ticks(cluster: &Arc<Coordinator>) {
             (held_since, was_committed) = (None, false);
             continue;
         }
-        let measures = cluster.catalog.view().directory.policies().next().is_some();
+        let view = cluster.catalog.view();
+        let measures = view.directory.policies().next().is_some() || view.directory.has_ramps();
+        drop(view);
         if measures && !was_committed {
             let is_applied = apply_own_log(cluster, due + APPLY_TIMEOUT).await.is_some();
             interval.reset();

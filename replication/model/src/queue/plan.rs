@@ -165,6 +165,11 @@ impl Ramp {
         self.pass.filter(|pass| clock_ms.abs_diff(pass.time_ms) <= PASS_VALID_MS)
     }
 
+    /// The next tick does not count, because it may come immediately.
+    pub(crate) fn bake_end(&self, ticks: u64) -> u64 {
+        ticks.saturating_add(self.bake_s).saturating_add(1)
+    }
+
     pub fn bake_left_s(&self, ticks: u64) -> Option<u64> {
         Some(self.baked_at?.saturating_sub(ticks))
     }

@@ -56,7 +56,7 @@ impl Directory {
     }
 
     /// Whether a ramp needs the ticks to advance.
-    pub(super) fn has_ramps(&self) -> bool {
+    pub fn has_ramps(&self) -> bool {
         self.queue.values().any(|change| change.plan.ramp.is_some() && !change.is_dropped())
     }
 
@@ -154,7 +154,7 @@ impl State {
         plan.steps_done += 1;
         if let Some(ramp) = &mut plan.ramp {
             ramp.pass = None;
-            ramp.baked_at = (!is_staged).then(|| self.directory.ticks.saturating_add(ramp.bake_s));
+            ramp.baked_at = (!is_staged).then(|| ramp.bake_end(self.directory.ticks));
         }
         for (object, digest) in change.objects.iter_mut().zip(&step.digests) {
             (object.change, object.digest) = (next.change.clone(), *digest);
@@ -167,7 +167,7 @@ impl State {
         let ticks = self.directory.ticks;
         self.edit_plans(at, changes, |plan| {
             if let Some(ramp) = &mut plan.ramp {
-                ramp.baked_at.get_or_insert(ticks.saturating_add(ramp.bake_s));
+                ramp.baked_at = ramp.baked_at.or(Some(ramp.bake_end(ticks)));
             }
         });
     }

@@ -62,7 +62,7 @@ impl State {
             let is_rolling_out = self.directory.running_rollout(at).is_some();
             ramp.baked_at = match ramp.shares.first() {
                 Some(0) | None => Some(self.directory.ticks),
-                Some(_) => (!is_rolling_out).then(|| self.directory.ticks.saturating_add(ramp.bake_s)),
+                Some(_) => (!is_rolling_out).then(|| ramp.bake_end(self.directory.ticks)),
             };
         }
         self.put_queued(at, number, QueuedChange { time_ms, ..change }, changes);

@@ -207,6 +207,7 @@ async fn run_with(
             Box::new(last_use),
             Box::new(access.adoption.edges.clone()),
             Box::new(events),
+            Box::new(access.adoption.usage.clone()),
         ],
         move || replica.readiness().is_ready().then(|| replica.catalog().view().directory.clone()),
     );

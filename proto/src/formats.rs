@@ -36,7 +36,7 @@ pub const ACTIONS_STATE_VERSION: u32 = 8;
 /// The first [`STATE`] in which each list has pins, also without a source and for many ids.
 pub const LIST_PINS_STATE_VERSION: u32 = 9;
 
-/// The first [`STATE`] with approvals, schedules and ramps, and whose queue takes edits such as `flag allow`.
+/// The first [`STATE`] with approvals, schedules, ramps and schemas, and whose queue takes edits such as `flag allow`.
 pub const PENDING_STATE_VERSION: u32 = 9;
 
 /// The state version from which a key can be without history.

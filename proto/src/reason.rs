@@ -73,6 +73,7 @@ reasons! {
     REVERTED_BEFORE = "reverted-before", Log;
     ROLLOUT_MOVED = "rollout-moved", Log;
     ROLLOUT_RUNNING = "rollout-running", Log;
+    SCHEMA_REFUSED = "schema-refused", Node;
     TOO_MANY_OBJECTS = "too-many-objects", Node;
     UNACCEPTED_CHANGE = "unaccepted-change", Node;
     APPROVAL_NEEDED = "approval-needed", Node;

@@ -31,6 +31,7 @@ mod status;
 #[cfg(test)]
 #[path = "../../serve/src/grpc/testing.rs"]
 mod testing;
+mod usage;
 mod wire;
 pub mod writes;
 

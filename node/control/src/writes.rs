@@ -47,6 +47,7 @@ mod rollback_target;
 mod route;
 mod running;
 mod schedule;
+mod schemas;
 mod size;
 mod targets;
 mod turns;

@@ -10,7 +10,7 @@ use crate::commands::drain::Goal;
 use crate::commands::{
     contexts, drain, drill, events, expired, follow, get, gitops, history, id_lists, issuers, journal, keys,
     login, members, mirror, objects, operators, outcome, pins, placement, projects, publish, queue, quota,
-    reconcile, rollout, slo, status, upgrade,
+    reconcile, rollout, schemas, slo, status, upgrade,
 };
 use crate::connection::Connection;
 use crate::credential_files::Reloaded;
@@ -156,13 +156,17 @@ pub enum Command {
     #[command(subcommand)]
     Segment(objects::SegmentCommand),
 
+    /// Manage the JSON Schemas that each new value of a flag or a document must match
+    #[command(subcommand)]
+    Schema(schemas::SchemaCommand),
+
     /// Manage overwrite protection, which keeps a publish from undoing a kill switch, a rollback or a manual change
     ///
     /// `meridian help pins` explains what a pin protects, and when it ends.
     #[command(subcommand)]
     Pin(pins::PinCommand),
 
-    /// List, remove and resume the changes of flags that wait for a rollout
+    /// List, approve, check and remove the changes of flags that wait
     #[command(subcommand)]
     Queue(queue::QueueCommand),
 
@@ -345,6 +349,7 @@ async fn dispatch(global: Global, command: Command, output: Output) -> Result<()
         Command::Rollback(args) => publish::rollback(client, args, output).await,
         Command::Rollout(command) => rollout::run(client, command, output).await,
         Command::Object(command) => objects::run(client, command, output).await,
+        Command::Schema(command) => schemas::run(client, command, output).await,
         Command::Segment(command) => objects::segment(client, command, output).await,
         Command::Pin(command) => pins::run(client, command, output).await,
         Command::Queue(command) => queue::run(client, command, output).await,

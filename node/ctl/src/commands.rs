@@ -32,6 +32,7 @@ pub(crate) mod queue;
 pub(crate) mod quota;
 pub(crate) mod reconcile;
 pub(crate) mod rollout;
+pub(crate) mod schemas;
 pub(crate) mod slo;
 pub(crate) mod status;
 pub(crate) mod upgrade;

@@ -259,6 +259,11 @@ impl CommandError {
                         (kind, format!("if that is intended, add `--accept {names}{why}`"))
                     }
                     reason::ROLLOUT_RUNNING | reason::ROLLOUT_MOVED | reason::APPROVAL_NEEDED => (Kind::VersionConflict, String::new()),
+                    reason::SCHEMA_REFUSED => {
+                        let is_mismatch = findings.iter().any(|it| it.rule == "schema/mismatch");
+                        let hint = "correct the value, or change or remove the schema: `meridian help schemas` shows how";
+                        (Kind::DocumentRefused, if is_mismatch { hint.to_owned() } else { String::new() })
+                    }
                     reason::QUEUE_DROPPED => (Kind::RolloutEnded, String::new()),
                     reason::REVERTED_BEFORE => (Kind::DocumentRefused, String::new()),
                     reason::LIFETIME_OVER => (Kind::Failed, "pass a lifetime, such as `--expires 7d`".to_owned()),

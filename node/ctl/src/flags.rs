@@ -118,6 +118,10 @@ pub(crate) fn bake_time(text: &str) -> Result<Duration, String> {
         .ok_or_else(|| "write a number and s, m, h or d, from 1s to 7d: 10m".to_owned())
 }
 
+pub(crate) fn period(text: &str) -> Result<Duration, String> {
+    lifetime(text, MAX_VALIDITY_DAYS).ok_or_else(|| "write a number and s, m, h or d: 30d".to_owned())
+}
+
 /// The bound exceeds the longest rollout.
 pub(crate) fn wait_time(text: &str) -> Result<Duration, String> {
     time(text, 365 * DAY_MS)

@@ -61,6 +61,14 @@ pub fn in_use(ids: &[String]) -> Option<Finding> {
     })
 }
 
+/// `why` is the reason for the first of the `ids`.
+pub fn no_evidence(ids: &[String], why: &str) -> Finding {
+    Finding::warning(
+        rule::CHANGE_NO_EVIDENCE,
+        format!("there is no evidence whether SDKs still ask for {}: {why}", examples(ids)),
+    )
+}
+
 pub fn unchecked(cause: &TooManyObjects) -> Finding {
     Finding::warning(rule::CHANGE_UNCHECKED, format!("the objects are not compared: {cause}"))
 }

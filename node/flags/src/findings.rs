@@ -64,6 +64,7 @@ pub mod rule {
         CHANGE_FAULT = "change/fault";
         CHANGE_FORMAT = "change/format";
         CHANGE_IN_USE = "change/in-use";
+        CHANGE_NO_EVIDENCE = "change/no-evidence";
         CHANGE_NONE = "change/none";
         CHANGE_REFERENCE = "change/reference";
         CHANGE_REMOVED = "change/removed";
@@ -109,6 +110,8 @@ pub mod rule {
         PIN_STOPS = meridian_proto::rule::PIN_STOPS;
         PIN_UNCHECKED = "pin/unchecked";
         PIN_UNUSED = "pin/unused";
+        SCHEMA_INVALID = "schema/invalid";
+        SCHEMA_MISMATCH = "schema/mismatch";
         STOP_ENDED = meridian_proto::rule::STOP_ENDED;
         STOP_GROUPS = "stop/stored-groups";
         STOP_GUESSED = meridian_proto::rule::STOP_GUESSED;

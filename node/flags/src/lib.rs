@@ -37,5 +37,6 @@ pub mod objects;
 pub mod pins;
 pub mod rule_model;
 pub mod rules;
+pub mod schemas;
 pub mod stop_values;
 pub mod stops;

@@ -102,6 +102,35 @@ pub fn brief(index: &Index, id: &str) -> Option<Brief> {
     Some(Brief { kind, name, description, value_type, state, summary, reach, is_custom })
 }
 
+/// What all users get from a flag, in words. `None` if users may differ.
+pub fn only_value(index: &Index, id: &str) -> Option<String> {
+    let Some(flag) = read(index, id) else {
+        let is_on = index.get(id).filter(|_object| index.format() == Format::Json)?.enabled?;
+        return Some(if is_on { "on" } else { "off" }.to_owned());
+    };
+    let mut rules =
+        flag.rules.iter().filter(|rule| flag.state == State::Active || rule.applies_while_off).peekable();
+    let is_for_all = rules
+        .peek()
+        .is_some_and(|first| first.custom.is_none() && first.conditions.is_empty() && first.share == 100.0);
+    let is_idle = |rule: &Rule| {
+        rule.custom.is_none()
+            && rule
+                .parts()
+                .iter()
+                .all(|part| part.share == 0.0 || Some(&part.gives) == flag.otherwise.as_ref())
+    };
+    let is_one = match flag.reach {
+        Some(reach) => reach != Reach::Some,
+        None => {
+            flag.facts.caveat.is_empty()
+                && flag.facts.headline.is_none()
+                && (is_for_all || rules.all(is_idle))
+        }
+    };
+    is_one.then(|| flag.summary.clone())
+}
+
 /// Longer than the summaries, so that a change of a late rule or of a long list shows. `None` without rules.
 pub fn before_and_after(old: &Index, new: &Index, id: &str) -> Option<BeforeAfter> {
     let [before, after] = [old, new].map(|index| {

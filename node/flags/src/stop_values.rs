@@ -130,6 +130,6 @@ pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
 }
 
 /// Such a gate has no safe value, because rules also use it to keep users out.
-pub(crate) fn is_group_of_users(object: &Object) -> bool {
+pub fn is_group_of_users(object: &Object) -> bool {
     ["segment", "holdout"].contains(&&*object.kind)
 }

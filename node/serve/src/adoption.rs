@@ -18,7 +18,8 @@
 //! | `history` | when the clients of a key have ended |
 //! | `deadlines` | the streams that their clients end at a deadline |
 //! | `baselines` | the baselines of all nodes, as the leader hands them out |
-//! | `names` | objects for which Statsig SDKs ask |
+//! | `names` | objects for which SDKs ask |
+//! | `usage`, `usage_keeper` | the record of their last use |
 //! | `edges` | the same counts from the edges behind this node |
 //! | `local` | what an agent tells its upstream about its clients |
 //!
@@ -43,6 +44,7 @@ use prost::Message as _;
 use tokio_util::sync::CancellationToken;
 
 use crate::config::Freshness;
+use crate::objects::Objects;
 use crate::traffic::{Client, MAX_KEYS_OF_EDGE, MAX_KEYS_OF_MEMBER, Traffic};
 
 mod agent;
@@ -65,6 +67,8 @@ mod registry_file;
 mod reports;
 mod roll_call;
 mod saved;
+mod usage;
+mod usage_keeper;
 
 pub use agent::{Permit, TrackedAgent};
 pub use baselines::Baselines;
@@ -74,6 +78,7 @@ pub use clients::{Clients, Counted, Exposed, TrackedStream};
 pub use denied::DeniedClient;
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
+pub use names::MAX_ID_BYTES;
 pub use poller::{Holds, Poll};
 pub use progress::discount;
 pub use record::{Delivery, Report, SUDDEN_MS, UNKNOWN_VERSION};
@@ -82,6 +87,8 @@ pub use registry::{MISSING_MS, REFUSED_MS, Refused, address_hash};
 pub use registry_file::RegistryFile;
 pub use roll_call::{Missing, SKEW_MS, roll_call};
 pub use saved::SavedRegistries;
+pub use usage::{Record, Span, Subject, Usage};
+pub use usage_keeper::{Gathered, UsageKeeper};
 
 const SWEEP_INTERVAL: Duration = Duration::from_secs(30);
 
@@ -99,6 +106,9 @@ const MAX_REJECTIONS_PER_PROJECT: usize = 10;
 const REPORT_INTERVAL: Duration = Duration::from_secs(1);
 const REPORT_TIMEOUT: Duration = Duration::from_secs(2);
 
+/// Keeps the names of one report below 256 KB.
+const MAX_REPORTED_NAMES: usize = 500;
+
 /// Leaves space for the names within the upstream's limit of 1 MB for a request.
 const MAX_REPORTED_EDGE_BYTES: usize = 640 << 10;
 
@@ -107,7 +117,9 @@ pub struct AdoptionTracker {
     pub clients: Arc<Clients>,
     /// It travels with the counts, because they reach operators from members and edges.
     traffic: Arc<Traffic>,
-    pub names: names::Names,
+    pub names: Arc<names::Names>,
+    /// Only a member has records.
+    pub usage: Usage,
     pub edges: Arc<Mutex<edges::Edges>>,
     /// The holds of this node's controller. Responses carry them, so that any member can show them.
     pub holds: Mutex<Vec<RolloutHold>>,
@@ -128,6 +140,7 @@ impl AdoptionTracker {
             clients,
             traffic,
             names,
+            usage: Usage::default(),
             edges,
             holds,
             kept,
@@ -183,13 +196,32 @@ impl AdoptionTracker {
         stopping.run_until_cancelled(sweeping).await.unwrap_or(Ok(()))
     }
 
-    /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread.
-    pub fn respond_to_peers(self: Arc<Self>, handle: &Handle) {
+    /// Installs the responder. It runs on the current runtime, to keep the work off Raft's thread. The future keeps the
+    /// record of use until the node stops.
+    pub fn respond_to_peers(
+        self: Arc<Self>,
+        handle: &Handle,
+        objects: Objects,
+        stopping: CancellationToken,
+    ) -> impl Future<Output = Result<(), Infallible>> + use<> {
         let (runtime, id) = (tokio::runtime::Handle::current(), handle.node_id());
+        let (responder, flushes) = usage_keeper::Responder::new(self.usage.clone());
+        let keeper = UsageKeeper { handle: handle.clone(), objects, usage: self.usage.clone() };
+        let keeping = keeper.run(self.names.clone(), flushes, stopping);
         handle.on_adoption(Box::new(move |request| {
-            let adoption = self.clone();
-            runtime.spawn(async move { adoption.respond(id, request) }).map(Result::unwrap_or_default).boxed()
+            let (adoption, responder) = (self.clone(), responder.clone());
+            let respond = async move {
+                if request.usage_of.is_empty() {
+                    return adoption.respond(id, request);
+                }
+                UptakeResponse {
+                    usage: responder.answer(&request.usage_of).await,
+                    ..UptakeResponse::default()
+                }
+            };
+            runtime.spawn(respond).map(Result::unwrap_or_default).boxed()
         }));
+        keeping
     }
 
     /// Sends an edge's counts to its upstream.
@@ -223,7 +255,7 @@ impl AdoptionTracker {
                     bytes += edge.encoded_len();
                     bytes <= MAX_REPORTED_EDGE_BYTES
                 });
-                let names = self.names.take_changed();
+                let names = self.names.take_changed(MAX_REPORTED_NAMES);
                 let report = ReportUptakeRequest { edges, names: names.clone(), rosters: Bytes::new() };
                 match upstream.report_uptake(report, REPORT_TIMEOUT).await {
                     Some(response) => questions = response.questions,
@@ -236,7 +268,11 @@ impl AdoptionTracker {
         let mut edges = self.edges.lock().save();
         edges.retain(|edge| edge.has_stopped);
         edges.push(NodeUptake { has_stopped: true, host: host.trim().to_owned(), ..self.own(id, &[], None) });
-        let report = ReportUptakeRequest { edges, names: Vec::new(), rosters: self.clients.handover() };
+        let report = ReportUptakeRequest {
+            edges,
+            names: self.names.take_changed(MAX_REPORTED_NAMES),
+            rosters: self.clients.handover(),
+        };
         if upstream.report_uptake(report, REPORT_TIMEOUT).await.is_some_and(|it| it.has_taken_rosters) {
             self.clients.set_handed_over();
         }
@@ -278,7 +314,7 @@ impl AdoptionTracker {
             Vec::new()
         };
         drop(kept);
-        let names = request.names.iter().flat_map(|asked| self.names.used(&asked.environment, &asked.ids));
+        let names = request.names.iter().flat_map(|asked| self.names.missed(&asked.environment, &asked.ids));
         let traffic = request.with_traffic.then(|| self.traffic.report(MAX_KEYS_OF_MEMBER));
         let mut edges = self.edges.lock().ask(&request.questions);
         let registry_bytes = request.with_rosters.then_some(MAX_REGISTRY_BYTES);
@@ -296,6 +332,7 @@ impl AdoptionTracker {
             holds: self.holds.lock().clone(),
             kept: recalled,
             counted_reports: Vec::new(),
+            usage: None,
         }
     }
 

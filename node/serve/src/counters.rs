@@ -1,5 +1,5 @@
 //! Keeps a node's own counters across restarts: recent events and distinct counts of each project, service
-//! levels, the last use of keys and tokens, and the regions of its edges.
+//! levels, the last use of keys, tokens and flags, and the regions of its edges.
 //!
 //! Memory holds the counters, and `<data_dir>/counters` holds a copy. One thread merges the copy into memory
 //! after the start, and then writes the rows that change. Neither the start nor a request waits for that

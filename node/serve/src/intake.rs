@@ -13,12 +13,12 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use bytes::Bytes;
-use meridian_model::{EnvironmentRef, Name};
+use meridian_model::{EnvironmentRef, KeyId, Name};
 use meridian_replication::Handle;
 use meridian_replication::platform::offload;
 use tokio_util::sync::CancellationToken;
 
-use crate::adoption::AdoptionTracker;
+use crate::adoption::{AdoptionTracker, Subject};
 use crate::capacity::{CapacityPool, Claim, Client, Crowded};
 use crate::claimant::Claimant;
 use crate::events::batch::{BatchError, parts};
@@ -78,6 +78,8 @@ pub struct Upload {
     pub(crate) coding: Coding,
     pub(crate) session_id: Option<String>,
     pub(crate) sender: Sender,
+    /// That of the client. `None` if an edge passes the batch on.
+    pub(crate) key: Option<KeyId>,
     /// Whether an edge has counted its events already.
     pub(crate) is_counted: bool,
     pub(crate) claim: Claim,
@@ -223,7 +225,7 @@ impl Intake {
         outboxes: Vec<Outbox>,
         is_passed: bool,
     ) -> Result<(), IntakeError> {
-        let Upload { body, coding, session_id, sender, is_counted, claim } = upload;
+        let Upload { body, coding, session_id, sender, key, is_counted, claim } = upload;
         let turn = self.turn(&at.project, sender, &claim).await?;
         let events = self.events.clone();
         let adoption = self.adoption.clone();
@@ -242,10 +244,13 @@ impl Intake {
                 }
                 // Anyone with a public key could otherwise keep a flag in use, or revert a rollout.
                 if !is_counted && sender == Sender::Server {
-                    adoption.names.received(&at.to_string(), batch, instance);
+                    adoption.names.received(&at.to_string(), key, batch, instance);
                 }
                 Ok::<_, IntakeError>(())
             })?;
+            if !is_counted && sender == Sender::Server && dropped.unreadable + dropped.oversized > 0 {
+                adoption.names.note(&at.to_string(), Subject::Gap);
+            }
             if !is_passed {
                 events.count_dropped(sender, malformed + dropped.unreadable, dropped.oversized);
             }

@@ -27,7 +27,7 @@ Commands find the cluster through MERIDIAN_ENDPOINTS and MERIDIAN_TOKEN.
 #[rustfmt::skip]
 const GROUPS: &[(&str, &[&str])] = &[
     ("Start here", &["dev", "publish", "flag", "status", "get", "rollback"]),
-    ("Versions", &["history", "diff", "segment", "rollout", "pin", "queue", "list", "outcome"]),
+    ("Versions", &["history", "diff", "segment", "schema", "rollout", "pin", "queue", "list", "outcome"]),
     ("Configs in git or at a vendor", &["plan", "apply", "drift", "mirror"]),
     ("Serving applications", &["watch", "follow", "agent", "bundle", "events"]),
     ("Projects and access", &["project", "env", "key", "operator", "whoami", "expired", "limit", "audit"]),

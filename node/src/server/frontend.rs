@@ -329,7 +329,9 @@ impl Frontend {
         tasks.spawn("uptake-sweep", Policy::Dispensable, adoption.clone().sweep(stopping.clone()));
         match state {
             Backend::Member(handle) => {
-                adoption.clone().respond_to_peers(&handle);
+                let keeping =
+                    adoption.clone().respond_to_peers(&handle, access.objects.clone(), stopping.clone());
+                tasks.spawn("usage", Policy::Dispensable, keeping);
                 let (objects, metrics) = (access.objects.clone(), self.rollout_metrics.clone());
                 let writes = Writes::new(handle.clone(), access.clone());
                 let controller =

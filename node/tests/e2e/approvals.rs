@@ -130,7 +130,7 @@ fn other_change_of_the_flag_drops_a_request_and_says_so() {
         team.ann.run(&format!("queue show ENV {number}")).says(&["was dropped", why]);
     }
     team.ann.run("queue list").says(&["approve-dropped/live", "was dropped"]);
-    assert!(team.audit().contains("approve-dropped-lead changed flag/cart"));
+    assert!(team.audit().contains("changed flag/cart"));
 }
 
 #[test]

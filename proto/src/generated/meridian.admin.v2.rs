@@ -235,6 +235,9 @@ pub struct Options {
     /// Revision 5. Makes a change of objects an entry of the queue, also while no rollout runs.
     #[prost(message, optional, tag = "17")]
     pub timing: ::core::option::Option<Timing>,
+    /// Revision 5. They change together with a document or with objects, or alone in a request without `what`.
+    #[prost(message, repeated, tag = "18")]
+    pub schemas: ::prost::alloc::vec::Vec<Schema>,
     /// Makes a document or a list the write of a mirror. It then takes only `message`, and a document needs `expect_version`.
     #[prost(message, optional, tag = "20")]
     pub mirror: ::core::option::Option<MirrorOptions>,
@@ -440,6 +443,9 @@ pub struct WriteResponse {
     /// The way that the leader has chosen. Unspecified before revision 5, for a mirror, and for a repeated request.
     #[prost(enumeration = "Route", tag = "27")]
     pub route: i32,
+    /// Revision 5. The ids of the schemas that the write has changed.
+    #[prost(string, repeated, tag = "28")]
+    pub changed_schemas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// What the change of an object means for users. Only the first 100 changed objects have more than `change`.
 #[non_exhaustive]
@@ -731,6 +737,9 @@ pub struct ObjectAdditions {
     /// A stop of it is refused unless it names a value.
     #[prost(bool, tag = "11")]
     pub needs_stop_value: bool,
+    /// Revision 5. When an SDK last reported its use, as far as this node knows. 0: never.
+    #[prost(uint64, tag = "12")]
+    pub last_used_ms: u64,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -741,6 +750,84 @@ pub struct KindCount {
     pub role: ::prost::alloc::string::String,
     #[prost(uint32, tag = "3")]
     pub count: u32,
+}
+/// A JSON Schema of draft 2020-12.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Schema {
+    /// The name or the id of the flag whose values it is for. Empty: a whole document of plain JSON.
+    #[prost(string, tag = "1")]
+    pub flag: ::prost::alloc::string::String,
+    /// Absent in a write: removes the schema.
+    #[prost(string, optional, tag = "2")]
+    pub text: ::core::option::Option<::prost::alloc::string::String>,
+    /// When it was set.
+    #[prost(uint64, tag = "3")]
+    pub time_ms: u64,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListSchemasRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    /// Infers the schema of this flag. Empty: that of plain JSON, or those of all flags that have none and are no booleans.
+    #[prost(string, optional, tag = "4")]
+    pub infer: ::core::option::Option<::prost::alloc::string::String>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListSchemasResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub schemas: ::prost::alloc::vec::Vec<Schema>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DescribeUseRequest {
+    #[prost(uint32, tag = "1")]
+    pub needs: u32,
+    #[prost(string, tag = "2")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub environment: ::prost::alloc::string::String,
+    /// The period ends now.
+    #[prost(uint64, tag = "4")]
+    pub period_ms: u64,
+    /// The last id of the previous page.
+    #[prost(string, tag = "5")]
+    pub after: ::prost::alloc::string::String,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct DescribeUseResponse {
+    /// Sorted by id.
+    #[prost(message, repeated, tag = "1")]
+    pub flags: ::prost::alloc::vec::Vec<FlagUse>,
+    #[prost(bool, tag = "2")]
+    pub more: bool,
+    /// The kept versions cover only a part of the period, so `only_value` may be missing.
+    #[prost(bool, tag = "3")]
+    pub has_short_history: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlagUse {
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    #[prost(enumeration = "UseVerdict", tag = "2")]
+    pub verdict: i32,
+    /// For people: the reason for the verdict.
+    #[prost(string, tag = "3")]
+    pub why: ::prost::alloc::string::String,
+    /// Also through a flag that refers to it. 0: never.
+    #[prost(uint64, tag = "4")]
+    pub last_used_ms: u64,
+    /// For people: what it has given all users throughout the period. Empty if it has not.
+    #[prost(string, tag = "5")]
+    pub only_value: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2441,6 +2528,37 @@ impl PinEffect {
         }
     }
 }
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum UseVerdict {
+    /// There is no evidence either way.
+    Unspecified = 0,
+    Used = 1,
+    NotSeen = 2,
+}
+impl UseVerdict {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "USE_VERDICT_UNSPECIFIED",
+            Self::Used => "USE_VERDICT_USED",
+            Self::NotSeen => "USE_VERDICT_NOT_SEEN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "USE_VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
+            "USE_VERDICT_USED" => Some(Self::Used),
+            "USE_VERDICT_NOT_SEEN" => Some(Self::NotSeen),
+            _ => None,
+        }
+    }
+}
 /// The first thing that the next step of a queued change waits for.
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2885,6 +3003,60 @@ pub mod admin_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("meridian.admin.v2.AdminService", "CompareObjects"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revision 5. Lists the JSON Schemas of an environment, or infers them from its values. `Options.schemas` changes them.
+        pub async fn list_schemas(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListSchemasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchemasResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/ListSchemas",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "ListSchemas"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+        /// Revision 5. Tells which flags SDKs have used in a period.
+        pub async fn describe_use(
+            &mut self,
+            request: impl tonic::IntoRequest<super::DescribeUseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeUseResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/DescribeUse",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("meridian.admin.v2.AdminService", "DescribeUse"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -3594,6 +3766,26 @@ pub mod admin_service_server {
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
         }
+        /// Revision 5. Lists the JSON Schemas of an environment, or infers them from its values. `Options.schemas` changes them.
+        async fn list_schemas(
+            &self,
+            request: tonic::Request<super::ListSchemasRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListSchemasResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Revision 5. Tells which flags SDKs have used in a period.
+        async fn describe_use(
+            &self,
+            request: tonic::Request<super::DescribeUseRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::DescribeUseResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
         /// Tells what one user gets from a flag, and why. The node neither logs nor keeps the user.
         async fn try_user(
             &self,
@@ -4081,6 +4273,96 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CompareObjectsSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/ListSchemas" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListSchemasSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::ListSchemasRequest>
+                    for ListSchemasSvc<T> {
+                        type Response = super::ListSchemasResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListSchemasRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::list_schemas(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListSchemasSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/DescribeUse" => {
+                    #[allow(non_camel_case_types)]
+                    struct DescribeUseSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::DescribeUseRequest>
+                    for DescribeUseSvc<T> {
+                        type Response = super::DescribeUseResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::DescribeUseRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::describe_use(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = DescribeUseSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -301,6 +301,8 @@ pub struct Facts {
     pub cleared: ::core::option::Option<facts::Cleared>,
     #[prost(message, optional, tag = "23")]
     pub step: ::core::option::Option<facts::Step>,
+    #[prost(message, repeated, tag = "24")]
+    pub schemas: ::prost::alloc::vec::Vec<facts::Schema>,
 }
 /// Nested message and enum types in `Facts`.
 pub mod facts {
@@ -310,6 +312,13 @@ pub mod facts {
         pub counter: u64,
         #[prost(uint64, optional, tag = "2")]
         pub rollout: ::core::option::Option<u64>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Schema {
+        #[prost(string, tag = "1")]
+        pub id: ::prost::alloc::string::String,
+        #[prost(string, optional, tag = "2")]
+        pub text: ::core::option::Option<::prost::alloc::string::String>,
     }
     #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
     pub struct Cleared {
@@ -1830,6 +1839,16 @@ pub struct Refused {
     #[prost(uint64, tag = "4")]
     pub expected: u64,
 }
+/// From state version 9 on.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SchemaRow {
+    #[prost(string, tag = "1")]
+    pub text: ::prost::alloc::string::String,
+    #[prost(uint64, tag = "2")]
+    pub time_ms: u64,
+    #[prost(uint64, tag = "3")]
+    pub number: u64,
+}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdentifyRequest {}
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2488,6 +2507,9 @@ pub struct UptakeRequest {
     /// Asks for the `roster` of each version.
     #[prost(bool, tag = "6")]
     pub with_rosters: bool,
+    /// `project/environment` whose record of use is wanted. Such a request asks for nothing else.
+    #[prost(string, tag = "7")]
+    pub usage_of: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `UptakeRequest`.
 pub mod uptake_request {
@@ -2547,7 +2569,7 @@ pub struct UptakeResponse {
     pub node: ::core::option::Option<super::super::relay::v1::NodeUptake>,
     #[prost(message, repeated, tag = "2")]
     pub edges: ::prost::alloc::vec::Vec<super::super::relay::v1::NodeUptake>,
-    /// Those of the request for which SDKs asked in the last day.
+    /// Those of the request that sessions have missed.
     #[prost(message, repeated, tag = "3")]
     pub names: ::prost::alloc::vec::Vec<super::super::relay::v1::NameUse>,
     /// Only the leader has any.
@@ -2558,6 +2580,27 @@ pub struct UptakeResponse {
     /// The indexes of the request's `reports` that have found their stream.
     #[prost(uint32, repeated, tag = "20")]
     pub counted_reports: ::prost::alloc::vec::Vec<u32>,
+    /// Absent until the member has read the record of its earlier runs.
+    #[prost(message, optional, tag = "6")]
+    pub usage: ::core::option::Option<Usage>,
+}
+/// See `serve::adoption::usage`.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Usage {
+    #[prost(message, repeated, tag = "1")]
+    pub rows: ::prost::alloc::vec::Vec<usage::Row>,
+}
+/// Nested message and enum types in `Usage`.
+pub mod usage {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Row {
+        #[prost(string, tag = "1")]
+        pub id: ::prost::alloc::string::String,
+        #[prost(uint64, tag = "2")]
+        pub first_ms: u64,
+        #[prost(uint64, tag = "3")]
+        pub last_ms: u64,
+    }
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RolloutHold {

@@ -628,12 +628,12 @@ pub struct LaggingClient {
     #[prost(fixed64, tag = "8")]
     pub name: u64,
 }
-/// An object for which Statsig SDKs asked.
+/// An object for which SDKs asked.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct NameUse {
     #[prost(string, tag = "1")]
     pub environment: ::prost::alloc::string::String,
-    /// Such as `gate/checkout`.
+    /// Such as `gate/checkout`. `reports/KEY`, `reads-all/KEY` and `gap` tell how complete these reports are.
     #[prost(string, tag = "2")]
     pub id: ::prost::alloc::string::String,
     /// Some of the sessions that did not find it in the last hour.
@@ -1249,6 +1249,9 @@ pub struct ReportClientsRequest {
     /// One of those may lack that version.
     #[prost(bool, tag = "7")]
     pub has_unlisted_laggard: bool,
+    /// What its clients have used since the last report, as in `NameUse.id`.
+    #[prost(string, repeated, tag = "8")]
+    pub used: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReportClientsResponse {}

@@ -73,6 +73,7 @@ pub mod action {
         REMOVE_ISSUER_RULE = "remove-issuer-rule";
         REMOVE_QUEUED = "remove-queued";
         REMOVE_ROLLOUT_POLICY = "remove-rollout-policy";
+        REMOVE_SCHEMA = "remove-schema";
         REPEAT_REFUSAL = "repeat-refusal";
         RESUME_MIRROR = "resume-mirror";
         RESUME_QUEUE = "resume-queue";
@@ -98,6 +99,7 @@ pub mod action {
         SETTLE = "settle";
         SIGN_IN = "sign-in";
         SIGN_OUT = "sign-out";
+        SET_SCHEMA = "set-schema";
         SKIP_APPROVAL = "skip-approval";
         SKIP_VERSIONS = "skip-versions";
         SUPERSEDE_ROLLOUT = "supersede-rollout";

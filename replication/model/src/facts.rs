@@ -47,6 +47,16 @@ pub struct Facts {
     pub cleared: Option<Cleared>,
     /// For the only queued change that the write takes, if that has later steps.
     pub step: Option<TakenStep>,
+    /// From state version 9 on. They change with the write, because its values may match only the new ones.
+    pub schemas: Vec<SchemaChange>,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct SchemaChange {
+    /// Empty for the whole document.
+    pub id: String,
+    /// `None` removes the schema.
+    pub text: Option<String>,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -84,6 +94,7 @@ impl Facts {
             leaving_pins: Vec::new(),
             cleared: None,
             step: None,
+            schemas: Vec::new(),
         }
     }
 }

@@ -46,6 +46,7 @@ use crate::quota::QuotaTarget;
 /// | 38 | repeats | per refusal that is being counted | every repeat | checksum of the refusal |
 /// | 49 | public key | per SDK key that only evaluates | rotation | SHA-256 of the secret |
 /// | 50 | first tokens | one, from version 9 on | rotation | – |
+/// | 51 | schema | per flag or document that has one | by hand | project, 0, name, 0, id |
 ///
 /// Names contain no zero byte, so encoded keys sort like their parts.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +61,7 @@ pub enum RowKey {
     Request(u64),
     Placement,
     FirstTokens,
+    Schema(EnvironmentRef, String),
     Drained(NodeId),
     Retired(NodeId),
     Event(u64),
@@ -127,6 +129,7 @@ const ISSUER_RULE: u8 = 34;
 const REPEATS: u8 = 38;
 const PUBLIC_KEY: u8 = 49;
 const FIRST_TOKENS: u8 = 50;
+const SCHEMA: u8 = 51;
 
 const QUOTA_OF_PROJECT: u8 = 1;
 const QUOTA_OF_KEY: u8 = 2;
@@ -193,6 +196,7 @@ impl RowKey {
             }
             Self::Placement => vec![PLACEMENT],
             Self::FirstTokens => vec![FIRST_TOKENS],
+            Self::Schema(at, id) => environment(SCHEMA, at, &[&[0], id.as_bytes()].concat()),
             Self::Drained(node) => numbered(DRAINED, *node),
             Self::Retired(node) => numbered(RETIRED, *node),
             Self::Event(sequence) => numbered(EVENT, *sequence),
@@ -300,6 +304,13 @@ impl RowKey {
             REQUEST => Self::Request(number(rest)?),
             PLACEMENT if rest.is_empty() => Self::Placement,
             FIRST_TOKENS if rest.is_empty() => Self::FirstTokens,
+            SCHEMA => {
+                let mut parts = std::str::from_utf8(rest).ok()?.splitn(3, '\0');
+                Self::Schema(
+                    EnvironmentRef::parse(parts.next()?, parts.next()?).ok()?,
+                    parts.next()?.to_owned(),
+                )
+            }
             DRAINED => Self::Drained(number(rest)?),
             RETIRED => Self::Retired(number(rest)?),
             EVENT => Self::Event(number(rest)?),
@@ -343,6 +354,7 @@ mod tests {
             (RowKey::Rollout(at.clone()), b"\x17web\0prod"),
             (RowKey::Pin(at.clone(), 258), b"\x18web\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Pinning(at.clone()), b"\x19web\0prod"),
+            (RowKey::Schema(at.clone(), "flag/a".into()), b"\x33web\0prod\0flag/a"),
             (RowKey::Queued(at.clone(), 258), b"\x1aweb\0prod\0\0\0\0\0\0\0\x01\x02"),
             (RowKey::Deletion((&at.project).into()), b"\x1bweb\0\0"),
             (RowKey::deleted(&(&at).into(), RowKey::Pinning(at.clone())), b"\x1bweb\0prod\0\x19web\0prod"),

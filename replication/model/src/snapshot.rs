@@ -115,6 +115,12 @@ impl State {
             .chain(self.repeats.iter().map(|(key, it)| (RowKey::Repeats(*key), wire::repeats_row(it))))
             .chain(directory.keys.public().map(|key| (key.row_key(), wire::key_row(key))))
             .chain(directory.row(&RowKey::FirstTokens).map(|row| (RowKey::FirstTokens, row)))
+            .chain(
+                directory
+                    .schemas
+                    .iter()
+                    .map(|((at, id), it)| (RowKey::Schema(at.clone(), id.clone()), wire::schema_row(it))),
+            )
             .map(|(key, row)| (key.encode(), row))
     }
 
@@ -184,6 +190,7 @@ impl Directory {
             RowKey::Policy(name) => self.policy(name).map(|policy| wire::policy_row(policy)),
             RowKey::Rollout(at) => self.rollouts.get(at).map(wire::rollout_row),
             RowKey::Pin(at, number) => self.pins.get(&(at.clone(), *number)).map(|pin| wire::pin_row(pin)),
+            RowKey::Schema(at, id) => self.schemas.get(&(at.clone(), id.clone())).map(wire::schema_row),
             RowKey::Pinning(at) => self.pinning(at).map(wire::pinning_row),
             RowKey::Queued(at, number) => {
                 self.queue.get(&(at.clone(), *number)).map(|it| wire::queued_row(it))
@@ -244,6 +251,7 @@ impl Directory {
             RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
             RowKey::Policy(name) => drop(self.policies.remove_mut(name)),
             RowKey::Pin(at, number) => drop(self.pins.remove_mut(&(at.clone(), *number))),
+            RowKey::Schema(at, id) => drop(self.schemas.remove_mut(&(at.clone(), id.clone()))),
             RowKey::Pinning(at) => drop(self.pinnings.remove_mut(at)),
             RowKey::Queued(at, number) => drop(self.queue.remove_mut(&(at.clone(), *number))),
             RowKey::Rollout(at) => {
@@ -297,6 +305,9 @@ impl Directory {
             RowKey::Rollout(at) => self.put_rollouts(at, wire::read_rollout_row(row)?),
             RowKey::Pin(at, number) => {
                 self.pins.insert_mut((at.clone(), *number), Arc::new(wire::read_pin_row(row)?))
+            }
+            RowKey::Schema(at, id) => {
+                self.schemas.insert_mut((at.clone(), id.clone()), wire::read_schema_row(row)?)
             }
             RowKey::Pinning(at) => self.pinnings.insert_mut(at.clone(), wire::read_pinning_row(row)?),
             RowKey::Queued(at, number) => {

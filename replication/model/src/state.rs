@@ -41,6 +41,7 @@ mod repeats;
 mod requests;
 mod retention;
 mod rollout;
+mod schemas;
 mod tally;
 mod usage;
 
@@ -55,6 +56,7 @@ use publish::Terms;
 pub(crate) use repeats::Repeats;
 pub(crate) use requests::{Remembered, Requests};
 pub(crate) use retention::Retention;
+pub use schemas::Schema;
 pub use tally::Tally;
 
 /// The replicated state, without the bytes of documents.

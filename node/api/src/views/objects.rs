@@ -35,6 +35,9 @@ pub struct Additions {
     /// Why nodes cannot evaluate it.
     pub fault: Option<String>,
     pub last_change: Option<Entry>,
+    /// When an SDK last reported its use.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub last_used_ms: Option<u64>,
     pub pins: Vec<Pin>,
     #[serde(skip_serializing_if = "Value::is_null")]
     pub rules: Value,
@@ -63,6 +66,7 @@ impl Object {
             needs_stop_value: additions.needs_stop_value,
             fault: Some(additions.fault).filter(|fault| !fault.is_empty()),
             last_change: additions.last_change.map(Entry::from),
+            last_used_ms: Some(additions.last_used_ms).filter(|time_ms| *time_ms > 0),
             pins: pins.iter().filter(|pin| pin.id == object.id).cloned().collect(),
             rules: super::parsed(&additions.rules),
             nested: additions.nested,

@@ -148,6 +148,14 @@ calls! {
     fn compare_objects(message: CompareObjectsRequest) -> CompareObjectsResponse =
         patient_read admin_v2.compare_objects(message);
 
+    /// Lists the JSON Schemas of an environment, or infers them.
+    fn schemas(message: ListSchemasRequest) -> ListSchemasResponse =
+        patient_read admin_v2.list_schemas(message);
+
+    /// Tells which flags SDKs have used in a period.
+    fn describe_use(message: DescribeUseRequest) -> DescribeUseResponse =
+        patient_read admin_v2.describe_use(message);
+
     /// What one user gets from a flag, and why.
     fn try_user(message: TryUserRequest) -> TryUserResponse =
         patient_read admin_v2.try_user(message);

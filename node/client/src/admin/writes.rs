@@ -36,7 +36,13 @@ impl Client {
             let adjusts = |edit: &Edit| matches!(edit.content, Some(edit::Content::Adjust(_)));
             let needs = match &message.what {
                 Some(What::Reconciliation(_)) => 5,
-                _ if message.options.as_ref().is_some_and(|options| options.timing.is_some()) => 5,
+                _ if message
+                    .options
+                    .as_ref()
+                    .is_some_and(|it| it.timing.is_some() || !it.schemas.is_empty()) =>
+                {
+                    5
+                }
                 Some(What::Objects(objects)) if objects.edits.iter().any(adjusts) => 5,
                 _ => NEEDS,
             };

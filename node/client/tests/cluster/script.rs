@@ -451,6 +451,8 @@ admin_service_v2! {
     history(HistoryRequest) -> HistoryResponse;
     describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse;
     compare_objects(CompareObjectsRequest) -> CompareObjectsResponse;
+    list_schemas(ListSchemasRequest) -> ListSchemasResponse;
+    describe_use(DescribeUseRequest) -> DescribeUseResponse;
     try_user(TryUserRequest) -> TryUserResponse;
     get_projects(GetProjectsRequest) -> GetProjectsResponse;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse;

@@ -9,11 +9,12 @@ use meridian_proto::admin::*;
 use meridian_proto::admin_v2::amend_request::Amendment;
 use meridian_proto::admin_v2::{
     self, AmendRequest, CompareObjectsRequest, DeleteRequest, DescribeClusterRequest, DescribeObjectsRequest,
-    DescribeOperatorsRequest, DescribeRolloutsRequest, FinishUpgradeRequest, ForcePlacementRequest,
-    GetProgressRequest, GetProjectsRequest, HistoryRequest, IssueKeyRequest, IssueTokenRequest,
-    ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest, ListKeyKindsRequest, ListMirrorsRequest,
-    PassCheckRequest, PurgeRequest, ReportLookRequest, SetIssuerRequest, SetIssuerRuleRequest,
-    SetPolicyRequest, SignOutRequest, TryUserRequest, UndeleteRequest, WriteRequest,
+    DescribeOperatorsRequest, DescribeRolloutsRequest, DescribeUseRequest, FinishUpgradeRequest,
+    ForcePlacementRequest, GetProgressRequest, GetProjectsRequest, HistoryRequest, IssueKeyRequest,
+    IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest, ListKeyKindsRequest,
+    ListMirrorsRequest, ListSchemasRequest, PassCheckRequest, PurgeRequest, ReportLookRequest,
+    SetIssuerRequest, SetIssuerRuleRequest, SetPolicyRequest, SignOutRequest, TryUserRequest,
+    UndeleteRequest, WriteRequest,
 };
 use meridian_serve::auth::{self, PermissionError};
 
@@ -200,6 +201,8 @@ table! {
     DescribeObjectsRequest => |request| request.base.as_ref().map_or(Project(Reader, ""), AdminRequest::permission);
     // The handler checks the destination.
     CompareObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
+    ListSchemasRequest => |request| Environment(Reader, &request.project, &request.environment);
+    DescribeUseRequest => |request| Environment(Reader, &request.project, &request.environment);
     TryUserRequest => |request| Environment(Reader, &request.project, &request.environment);
     GetObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListReferencesRequest => |request| Environment(Reader, &request.project, &request.environment);

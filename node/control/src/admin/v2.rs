@@ -21,9 +21,11 @@ mod moment;
 mod objects;
 mod projects;
 mod queue;
+mod schemas;
 pub(super) mod tokens;
 mod try_user;
 mod unstoppable;
+mod unused;
 mod wire;
 mod write;
 
@@ -51,6 +53,8 @@ calls! {
     history(HistoryRequest) -> HistoryResponse: history::history;
     describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse: objects::describe_objects;
     compare_objects(CompareObjectsRequest) -> CompareObjectsResponse: objects::compare_objects;
+    list_schemas(ListSchemasRequest) -> ListSchemasResponse: schemas::list_schemas;
+    describe_use(DescribeUseRequest) -> DescribeUseResponse: unused::describe_use;
     try_user(TryUserRequest) -> TryUserResponse: try_user::try_user;
     get_projects(GetProjectsRequest) -> GetProjectsResponse: projects::get_projects;
     list_environments(ListEnvironmentsRequest) -> ListEnvironmentsResponse: environments::list_environments;

@@ -19,6 +19,12 @@ impl From<WriteError> for Status {
         let status = match error {
             WriteError::Invalid(_) => Self::invalid_argument(text),
             WriteError::InvalidDocument(findings) => invalid_document(&findings),
+            WriteError::Schema(findings) => with_findings(
+                Code::FailedPrecondition,
+                reason::SCHEMA_REFUSED,
+                "a schema does not allow this".to_owned(),
+                &findings,
+            ),
             WriteError::Unaccepted { findings, .. } => {
                 let changes_format = findings.iter().any(|finding| finding.rule == rule::CHANGE_FORMAT);
                 let reason = if changes_format { reason::FORMAT_CHANGE } else { reason::UNACCEPTED_CHANGE };

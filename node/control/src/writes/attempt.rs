@@ -5,12 +5,12 @@ use std::sync::Arc;
 use meridian_model::facts::Facts;
 use meridian_model::queue::QueuedChange;
 use meridian_model::state::Directory;
-use meridian_model::{Document, Mutation, Release, Version};
+use meridian_model::{Document, EnvironmentRef, Mutation, Release, Version};
 
 use super::documents::Documents;
 use super::mirror::Syncs;
 use super::pins::Pins;
-use super::{Receipt, Sender, Write};
+use super::{Effect, Receipt, Sender, Write};
 
 /// A write on one view of the state.
 pub(super) struct Attempt<'a> {
@@ -33,6 +33,13 @@ pub(super) struct Prepared {
     pub(super) facts: Option<Facts>,
     /// Complete for a dry run.
     pub(super) receipt: Receipt,
+}
+
+impl Prepared {
+    pub(super) fn nothing(directory: &Directory, at: &EnvironmentRef) -> Self {
+        let head = directory.head(at);
+        Self { mutation: None, facts: None, receipt: Receipt::new(Effect::Unchanged, head) }
+    }
 }
 
 impl Attempt<'_> {

@@ -4,12 +4,14 @@ use meridian_flags::checks::{self, Checked, Maker, Rules};
 use meridian_flags::findings::{Finding, Severity};
 use meridian_flags::formats::change::{self, Content};
 use meridian_flags::stops::removed_safe_values;
+use meridian_model::queue::plan::DAY_MS;
 use meridian_model::{Document, EnvironmentRef, Release};
 
 use super::attempt::Attempt;
 use super::targets::Keys;
 use super::validation::id_lists;
-use super::{Kind, Mode, WriteError};
+use super::{Kind, Mode, WriteError, schemas};
+use crate::usage::{Evidence, Verdict, is_flag};
 
 /// A document that is to replace another.
 #[derive(Clone, Copy)]
@@ -34,6 +36,9 @@ pub(super) async fn check(
     new: Candidate<'_>,
 ) -> Result<Vec<Finding>, WriteError> {
     let Attempt { documents, write, .. } = *attempt;
+    if attempt.directory.schemas(&write.at).next().is_some() {
+        Box::pin(schemas::check(attempt, old, new.document)).await?;
+    }
     let rules = rules(attempt, new.has_faults);
     let mut findings = check_as_a_whole(attempt, old, new).await?;
     let growth = checks::size(old.size_bytes, new.document.size_bytes, &rules.policy.unwrap_or_default());
@@ -54,13 +59,45 @@ pub(super) async fn check(
             let asks =
                 rules.policy.is_some() || write.options.mode != Mode::Commit || write.deletes_objects();
             if asks && !removed.is_empty() {
-                let used = Box::pin(documents.names_in_use(removed)).await;
-                findings.extend(checks::in_use(&used).map(|finding| rules.judge(finding)));
+                findings.extend(Box::pin(check_use(attempt, old, removed, rules)).await?);
             }
         }
         Err(cause) => findings.push(checks::unchecked(&cause)),
     }
     Ok(findings)
+}
+
+/// Objects to the removal of flags that were used in the last day. Missing evidence is only a warning.
+async fn check_use(
+    attempt: &Attempt<'_>,
+    old: &Release,
+    removed: Vec<String>,
+    rules: Rules,
+) -> Result<Vec<Finding>, WriteError> {
+    let Attempt { directory, documents, write, now_ms, .. } = *attempt;
+    let keys: Vec<_> = directory.keys_of(&write.at).cloned().collect();
+    if keys.is_empty() || !old.format.has_flags() {
+        return Ok(Vec::new());
+    }
+    let (Ok(index), Some(gathered)) = (documents.index_of(old).await?, documents.gather_usage().await) else {
+        return Ok(vec![checks::no_evidence(&removed, "the record of use cannot be read")]);
+    };
+    let work = move || {
+        let evidence = Evidence::new(&index, &gathered, &keys, now_ms.saturating_sub(DAY_MS));
+        let flags = removed.iter().filter_map(|id| index.get(id)).filter(|object| is_flag(object));
+        let judged: Vec<_> = flags.map(|object| (object.id.to_string(), evidence.judge(object))).collect();
+        let with = |verdict| judged.iter().filter(move |(_, it)| it.verdict == verdict);
+        let ids = |verdict| with(verdict).map(|(id, _)| id.clone()).collect::<Vec<_>>();
+        let unknown = with(Verdict::NoEvidence)
+            .next()
+            .map(|(_, first)| checks::no_evidence(&ids(Verdict::NoEvidence), &first.why));
+        Ok(checks::in_use(&ids(Verdict::Used))
+            .map(|finding| rules.judge(finding))
+            .into_iter()
+            .chain(unknown)
+            .collect())
+    };
+    documents.run(work).await
 }
 
 /// The findings about a first version with these warnings.

@@ -2,7 +2,6 @@
 //!
 //! All work waits in the lanes of writes, so the questions of readers never delay a kill switch.
 
-use std::collections::BTreeSet;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
@@ -11,9 +10,8 @@ use meridian_flags::formats::index;
 use meridian_flags::objects::{Index, TooManyObjects};
 use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, Format, Release};
-use meridian_proto::raft::UptakeRequest;
-use meridian_proto::raft::uptake_request::Names;
 use meridian_replication::platform::offload;
+use meridian_serve::adoption::{Gathered, UsageKeeper};
 use meridian_serve::objects;
 use meridian_serve::render::cache;
 use parking_lot::Mutex;
@@ -82,13 +80,15 @@ impl<'a> Documents<'a> {
         self.indexes.lock().iter().any(|(key, _)| *key == (document.format, document.digest))
     }
 
-    /// Those of these objects for which Statsig SDKs asked in the last day. Silent nodes are skipped.
-    pub(super) async fn names_in_use(&self, ids: Vec<String>) -> Vec<String> {
-        let names = vec![Names { environment: self.write.at.to_string(), ids }];
-        let responses =
-            self.shared.handle.adoption(&UptakeRequest { names, ..UptakeRequest::default() }).await;
-        let used = responses.into_iter().flat_map(|(_, response)| response.names).map(|used| used.id);
-        used.collect::<BTreeSet<_>>().into_iter().collect()
+    /// `None` if this node cannot read the served documents.
+    pub(super) async fn gather_usage(&self) -> Option<Gathered> {
+        let access = &self.shared.access;
+        let keeper = UsageKeeper {
+            handle: self.shared.handle.clone(),
+            objects: access.objects.clone(),
+            usage: access.adoption.usage.clone(),
+        };
+        keeper.gather(&self.write.at).await.ok()
     }
 
     pub(super) async fn index(&self, document: &Document) -> Result<Indexed, WriteError> {

@@ -18,6 +18,9 @@ pub(crate) enum WriteError {
     /// The errors that the rules of its format have found.
     #[error("the document is refused{}", first(.0))]
     InvalidDocument(Vec<Finding>),
+    /// No option overrides these.
+    #[error("{}", .0.first().map_or("", |first| &first.message))]
+    Schema(Vec<Finding>),
     /// Findings that the operator can accept.
     #[error("{at} is left as it is, because {}", .findings.iter().map(|it| &*it.message).collect::<Vec<_>>().join("; "))]
     Unaccepted { at: EnvironmentRef, findings: Vec<Finding> },
@@ -288,6 +291,7 @@ impl WriteError {
             Self::Object { error: ObjectError::Cancelled, .. } | Self::Refused(Refusal::Stale) => false,
             Self::Invalid(_)
             | Self::InvalidDocument(_)
+            | Self::Schema(_)
             | Self::Unaccepted { .. }
             | Self::Object { .. }
             | Self::Pinned { .. }
@@ -317,7 +321,7 @@ fn way_to_approval(kind: super::route::Kind) -> &'static str {
         Kind::Rollback => {
             "ask for one with `meridian flag rollback ENV FLAG --to N --queue`, or let an admin repeat this with --reason TEXT"
         }
-        Kind::Document | Kind::List | Kind::Reconciliation => {
+        Kind::Document | Kind::List | Kind::Reconciliation | Kind::Schemas => {
             "change single flags with --queue, or review the file in git and send it with a token that has --skips-approval"
         }
     }

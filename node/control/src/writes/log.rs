@@ -34,6 +34,7 @@ impl Log<'_> {
             || !view.directory.republished_stops(&self.write.at, facts).is_empty()
             || !facts.takes.is_empty()
             || !facts.drops.is_empty()
+            || !facts.schemas.is_empty()
     }
 
     /// Adds what only the log knows to a prepared receipt.

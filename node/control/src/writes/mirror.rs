@@ -43,7 +43,11 @@ pub(super) async fn submit(
         What::Document { format, content } => {
             Some(document::read_sent(&job.log, &job.documents, *format, content).await?)
         }
-        What::Objects { .. } | What::Rollback(_) | What::List(..) | What::Reconciliation(_) => None,
+        What::Objects { .. }
+        | What::Rollback(_)
+        | What::List(..)
+        | What::Reconciliation(_)
+        | What::Schemas => None,
     };
     let mut has_space = true;
     for _ in 0..MAX_ATTEMPTS {
@@ -152,11 +156,6 @@ async fn prepare_everywhere(
 }
 
 impl Prepared {
-    fn nothing(directory: &Directory, at: &EnvironmentRef) -> Self {
-        let head = directory.head(at);
-        Self { mutation: None, facts: None, receipt: Receipt::new(Effect::Unchanged, head) }
-    }
-
     fn held(mut self, hold: SyncStatus) -> Self {
         self.receipt.hold = Some(hold);
         self

@@ -33,7 +33,7 @@ use super::route::{Stages, route};
 use super::validation::{Valid, validate};
 use super::{
     Author, Conflict, Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Receipt, Route, Sender,
-    Shared, To, What, WhenBusy, Write, WriteError, Writes, approvals,
+    Shared, To, What, WhenBusy, Write, WriteError, Writes, approvals, schemas,
 };
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
@@ -59,6 +59,7 @@ enum Validated<'a> {
     Rollback(To),
     List(&'a IdListName, &'a ListChange),
     Reconciliation(Option<&'a LostDocument>),
+    Schemas,
 }
 
 impl Writes {
@@ -128,7 +129,9 @@ impl<'a> Job<'a> {
         }
         // A change of objects is made on the newest document, so two of them would conflict. Others stay concurrent.
         let mut turn = match self.write.what {
-            What::Objects { .. } | What::Reconciliation(_) => Some(Box::pin(self.take_turn()).await?),
+            What::Objects { .. } | What::Reconciliation(_) | What::Schemas => {
+                Some(Box::pin(self.take_turn()).await?)
+            }
             What::Document { .. } | What::Rollback(_) | What::List(..) => None,
         };
         for _ in 0..MAX_ATTEMPTS {
@@ -159,6 +162,7 @@ impl<'a> Job<'a> {
             What::Rollback(to) => Validated::Rollback(*to),
             What::List(name, change) => Validated::List(name, change),
             What::Reconciliation(source) => Validated::Reconciliation(source.as_ref()),
+            What::Schemas => Validated::Schemas,
         })
     }
 
@@ -211,8 +215,12 @@ impl<'a> Job<'a> {
             Validated::Rollback(to) => Box::pin(prepare_rollback(attempt, *to)).await,
             Validated::List(name, change) => prepare_list(attempt, name, change),
             Validated::Reconciliation(source) => Box::pin(prepare_reconciliation(attempt, *source)).await,
+            Validated::Schemas => Ok(Prepared::nothing(&view.directory, &self.write.at)),
         }?;
         let options = &self.write.options;
+        if !options.schemas.is_empty() {
+            Box::pin(schemas::change(attempt, &mut prepared)).await?;
+        }
         prepared.receipt.route = Some(route(kind, options, Stages::of(&view.directory, &self.write.at)));
         match (approvals::clear(attempt, &mut prepared).await, what) {
             (
@@ -292,7 +300,7 @@ impl<'a> Job<'a> {
         match self.write.what {
             What::Document { .. } => self.write.options.keep_pins,
             What::Rollback(To::Revert(..)) => false,
-            What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) => true,
+            What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) | What::Schemas => true,
             // Here the look-up is for its barrier, because the log does not check the pins of lists again.
             What::List(_, ref change) => self.write.options.source.is_some() || change.is_file(),
         }
@@ -313,6 +321,7 @@ impl<'a> Job<'a> {
             Validated::Rollback(to) => repeat_rollback(&self.log, *to, first).await,
             Validated::List(name, change) => repeat_list(&self.log, name, change).await,
             Validated::Reconciliation(_) => self.log.complete(Receipt::new(Effect::Released, 0), first),
+            Validated::Schemas => Err(Refusal::RequestIdReused.into()),
         };
         receipt.map(Some)
     }

@@ -49,6 +49,8 @@ pub(crate) struct Receipt {
     pub(crate) ignored: Option<String>,
     /// The queued change that the write has made, with its number. That is 0 in a dry run.
     pub(crate) entry: Option<(u64, Arc<QueuedChange>)>,
+    /// The ids of the schemas that the write changes.
+    pub(crate) changed_schemas: Vec<String>,
     /// What the last step reviews. `None` for a kill switch, whose receipt waits for no review.
     pub(super) written: Option<Box<Written>>,
 }
@@ -122,6 +124,7 @@ impl Receipt {
             hold: None,
             ignored: None,
             entry: None,
+            changed_schemas: Vec::new(),
             written: None,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_flags::formats::change::Accepted;
 use meridian_model::bounds::MAX_TEXT_BYTES;
-use meridian_model::facts::Origin;
+use meridian_model::facts::{Origin, SchemaChange};
 use meridian_model::id_list::{IdHashes, IdListName};
 use meridian_model::queue::plan::{Ramp, Step};
 use meridian_model::queue::{Intent, ObjectChange};
@@ -54,6 +54,8 @@ pub(crate) enum What {
     List(IdListName, ListChange),
     /// Without a document, the operator waives the comparison.
     Reconciliation(Option<LostDocument>),
+    /// Only those of the options.
+    Schemas,
 }
 
 /// What an edge or an agent has kept through a restore or a recovery.
@@ -120,6 +122,8 @@ pub(crate) struct Options {
     pub(crate) is_approved: bool,
     /// Makes the write an entry of the queue, also while no rollout runs.
     pub(crate) timing: Option<Timing>,
+    /// Their ids may be names.
+    pub(crate) schemas: Vec<SchemaChange>,
     /// Set exactly if `source` is [`Origin::Mirror`].
     pub(crate) mirror: Option<MirrorOptions>,
 }
@@ -259,6 +263,7 @@ impl Options {
             is_from_queue: _,
             is_approved: _,
             timing: _,
+            schemas: _,
             mirror: _,
         } = self;
         [
@@ -339,7 +344,7 @@ impl Write {
             What::Document { .. } => options.expect_version.is_some(),
             What::List(_, ListChange::Ids { replace, .. }) => !replace,
             What::List(_, ListChange::Delete) => true,
-            What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) => false,
+            What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) | What::Schemas => false,
         };
         has_subject && options.mode == Mode::Commit && options.overriding_flag(self.kind()).is_none()
     }
@@ -355,6 +360,13 @@ impl Write {
         let only_enables = changes.iter().all(|named| named.change == ObjectChange::Switch(true));
         [
             ("timing", timing.is_some() && (!is_objects || self.kind() == Kind::Stop)),
+            (
+                "schemas",
+                !options.schemas.is_empty()
+                    && (!matches!(self.kind(), Kind::Document | Kind::Edit | Kind::Schemas)
+                        || options.when_busy == WhenBusy::Queue
+                        || options.mirror.is_some()),
+            ),
             ("until", timing.is_some_and(|it| it.until_ms.is_some() && !only_enables)),
             (
                 "ramp",

@@ -20,6 +20,7 @@ pub(crate) enum Kind {
     Rollback,
     List,
     Reconciliation,
+    Schemas,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -72,6 +73,7 @@ pub(super) fn classify(what: &What, options: &Options) -> Kind {
         What::Rollback(_) => return Kind::Rollback,
         What::List(..) => return Kind::List,
         What::Reconciliation(_) => return Kind::Reconciliation,
+        What::Schemas => return Kind::Schemas,
     };
     let all = |test: fn(&ObjectChange) -> bool| changes.iter().all(|named| test(&named.change));
     if options.mirror.is_some() {
@@ -90,7 +92,7 @@ pub(super) fn classify(what: &What, options: &Options) -> Kind {
 
 pub(super) fn route(kind: Kind, options: &Options, stages: Stages) -> Route {
     match kind {
-        Kind::Stop | Kind::Rollback | Kind::List | Kind::Reconciliation => Route::Immediate,
+        Kind::Stop | Kind::Rollback | Kind::List | Kind::Reconciliation | Kind::Schemas => Route::Immediate,
         _ if options.timing.is_some() => Route::Queued,
         _ if options.pace == Pace::Now => Route::Immediate,
         Kind::Resume | Kind::Switch if stages.spare_switches => Route::Immediate,

@@ -18,6 +18,7 @@ mod policies;
 mod prune;
 mod release;
 mod report;
+mod schemas;
 mod token;
 mod undone;
 mod wait;

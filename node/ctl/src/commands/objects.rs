@@ -10,6 +10,7 @@ mod list;
 mod questions;
 mod ramp;
 mod try_user;
+mod unused;
 
 use clap::builder::Resettable;
 use clap::{Args, Subcommand};
@@ -89,6 +90,12 @@ pub enum ObjectCommand {
     /// List, add and remove the rules of a flag or segment
     #[command(subcommand)]
     Rule(adjust::RuleCommand),
+    /// Show which flags SDKs have used, and which have given everybody one value
+    ///
+    /// "Not seen" is no proof, because an application that reports nothing can share a key with one that does, and a yearly
+    /// job can miss the period.
+    #[command(after_help = examples!("meridian flag unused shop/live --for 30d"))]
+    Unused(unused::Unused),
     /// Set the percentage of users that get a flag, or let the cluster raise it step by step while a check passes
     ///
     /// With --require, the command returns when the ramp is queued. With --run, it stays to run the check, and exits with
@@ -223,6 +230,7 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
         ObjectCommand::Deny(users) => return adjust::deny(client, users, output).await,
         ObjectCommand::Value(asked) => return adjust::value(client, asked, output).await,
         ObjectCommand::Rule(command) => return adjust::rule(client, command, output).await,
+        ObjectCommand::Unused(asked) => return unused::run(client, asked, output).await,
         ObjectCommand::Ramp(asked) => return Box::pin(ramp::run(client, asked, output)).await,
         ObjectCommand::Copy(copy) => return copy::run(client, copy, output).await,
         ObjectCommand::Get(get) => return questions::get(client, get, output).await,

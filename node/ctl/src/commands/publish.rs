@@ -61,6 +61,9 @@ pub struct Publish {
     /// requires --reason
     #[arg(long, requires = "reason", conflicts_with = "rollout")]
     pub now: bool,
+    /// Set this JSON Schema for the whole document together with it
+    #[arg(long, value_name = "FILE")]
+    pub schema: Option<String>,
     /// Abort a running rollout first
     #[arg(long)]
     pub replace: bool,
@@ -183,6 +186,9 @@ pub(crate) async fn publish(
     }
     let mut options = publish.overrides.options(publish.message);
     options.with_descriptions = true;
+    if let Some(path) = &publish.schema {
+        options.schemas.push(super::schemas::read(String::new(), path)?.into());
+    }
     publish.pins.add_to(&mut options, publish.expect_version);
     options.pace = match publish.rollout {
         Some(policy) => Some(Pace::Policy(policy.to_string())),
@@ -205,6 +211,7 @@ pub(crate) async fn publish(
         );
         error.hint_if_missing(at).hint_if_not_json(format, &as_text)
     })?;
+    super::schemas::note_changed(&response, output);
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
     if publish.replace || publish.now {

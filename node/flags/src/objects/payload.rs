@@ -62,7 +62,7 @@ impl<'a> Selection<'a> {
         self.ids.iter().filter(|id| **id != REST).filter_map(|id| self.index.get(id))
     }
 
-    pub(crate) fn has(&self, of_type: Type, name: &str) -> bool {
+    pub fn has(&self, of_type: Type, name: &str) -> bool {
         self.ids.contains(&*of_type.id(name))
     }
 }

@@ -20,6 +20,9 @@ use super::{AdoptionTracker, REPORT_TIMEOUT};
 /// The clients of one pod or machine. It bounds what one stream with an SDK key can make a node count.
 pub(crate) const MAX_LOCAL_CLIENTS: usize = 16;
 
+/// Keeps a report within the limit of a request with an SDK key.
+const MAX_REPORTED_NAMES: usize = 16;
+
 /// A change is reported within this time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 
@@ -46,7 +49,9 @@ impl AdoptionTracker {
                 let is_known = arrived.says_the_same(&report)
                     && stream_number == arrived.stream_number
                     && !arrived.is_due();
-                if is_known && report.ended.is_empty() && report.polls.is_empty() {
+                let used = self.names.take_changed(MAX_REPORTED_NAMES);
+                report.used = used.iter().map(|it| it.id.clone()).collect();
+                if is_known && report.ended.is_empty() && report.polls.is_empty() && used.is_empty() {
                     continue;
                 }
                 if upstream.report_clients(report.clone(), REPORT_TIMEOUT).await.is_ok() {
@@ -59,6 +64,8 @@ impl AdoptionTracker {
                         at_ms: report.now_ms,
                         report,
                     };
+                } else {
+                    self.names.restore_changed(used);
                 }
             }
         };

@@ -316,7 +316,7 @@ fn counting_fits_into_32_mb() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn names_keep_misses_for_an_hour_and_uses_for_a_day() {
+async fn names_keep_misses_for_an_hour() {
     let names = names::Names::default();
     let events = json!({"events": [
         {"eventName": "statsig::gate_exposure", "metadata": {"gate": "a", "reason": "Network:Unrecognized", "lcut": "70"}},
@@ -324,17 +324,15 @@ async fn names_keep_misses_for_an_hour_and_uses_for_a_day() {
         {"eventName": "bought", "metadata": {"gate": "c"}},
     ]});
     for session in ["one", "two", "one"] {
-        names.received(SHOP, &Batch::read(events.to_string().as_bytes()).unwrap(), Some(session));
+        names.received(SHOP, None, &Batch::read(events.to_string().as_bytes()).unwrap(), Some(session));
     }
     let ids = ["gate/a", "layer/b", "gate/c"].map(str::to_owned);
     let misses =
-        |environment| names.used(environment, &ids).iter().map(|it| it.misses.len()).collect::<Vec<_>>();
-    assert_eq!((misses(SHOP), misses(BLOG)), (vec![2, 0], vec![]));
-    names.restore_changed(names.take_changed());
-    assert_eq!((names.take_changed().len(), names.take_changed().len()), (2, 0));
+        |environment| names.missed(environment, &ids).iter().map(|it| it.misses.len()).collect::<Vec<_>>();
+    assert_eq!((misses(SHOP), misses(BLOG)), (vec![2], vec![]));
+    names.restore_changed(names.take_changed(500));
+    assert_eq!((names.take_changed(500).len(), names.take_changed(500).len()), (2, 0));
     pass(3_600).await;
-    assert_eq!(misses(SHOP), [0, 0]);
-    pass(86_400).await;
     assert!(misses(SHOP).is_empty());
 }
 

@@ -155,6 +155,7 @@ async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
         coding: Coding::named(&coding).map_err(invalid)?,
         session_id,
         sender: if is_of_public_key { Sender::ClientSide } else { sender },
+        key: Some(reader.holder.hash().id()),
         is_counted: false,
         claim,
     };

@@ -124,8 +124,9 @@ impl RelayService for EdgeService {
         // The batch counts for its project, because an edge passes on those of all projects.
         let mut claim = intake.reserve(Claimant::Server(&at, edge.id()), auth::origin(&extensions), sender);
         claim.grow(body.len()).map_err(IntakeError::from)?;
-        let is_kept =
-            intake.take(at, Upload { body, coding, session_id, sender, is_counted: true, claim }).await?;
+        let is_kept = intake
+            .take(at, Upload { body, coding, session_id, sender, key: None, is_counted: true, claim })
+            .await?;
         Ok(Response::new(PassEventsResponse { is_kept }))
     }
 }

@@ -111,13 +111,20 @@ impl Receiver {
         let intake = &self.access.intake;
         let mut claim = intake.reserve(reader.claimant(), auth::origin(&head.extensions), sender);
         let body = claim.read(body, max_bytes).await.map_err(|error| match error {
-            ReadError::TooLarge => BatchError::TooLarge { max_bytes }.into(),
+            ReadError::TooLarge => {
+                self.access.record_gap(&reader);
+                BatchError::TooLarge { max_bytes }.into()
+            }
             ReadError::BrokeOff => Refusal::new(StatusCode::BAD_REQUEST, error, SEND_IT_WHOLE),
             ReadError::Crowded(crowded) => IntakeError::from(crowded).into(),
         })?;
         let session_id = head.headers.get(SESSION_ID).and_then(|id| id.to_str().ok()).map(str::to_owned);
+        let key = Some(reader.holder.hash().id());
         intake
-            .take(reader.environment, Upload { body, coding, session_id, sender, is_counted: false, claim })
+            .take(
+                reader.environment,
+                Upload { body, coding, session_id, sender, key, is_counted: false, claim },
+            )
             .await?;
         Ok(())
     }

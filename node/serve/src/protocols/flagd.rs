@@ -129,6 +129,7 @@ async fn admit(
         Code::InvalidArgument if flag_set.is_some() => Status::invalid_argument(FLAG_SET_NEEDS_KEY),
         _ => refused,
     })?;
+    access.record_use(&reader, None);
     let flag_set = if has_bearer { flag_set } else { None };
     if let Some(name) = flag_set {
         check_target(access, &reader, name)?;

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use meridian_flags::objects::Type;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyKind, Name, SdkKey, Version};
 use meridian_ratelimit::LimitError;
@@ -10,7 +11,7 @@ use meridian_ratelimit::request::Purpose;
 use meridian_replication::Replica;
 
 use crate::admission::{Admission, Entry, Verdict, sender};
-use crate::adoption::AdoptionTracker;
+use crate::adoption::{AdoptionTracker, Subject};
 use crate::auth::{Auth, Holder, Reason};
 use crate::claimant::Claimant;
 use crate::events::{Events, Sender};
@@ -110,6 +111,26 @@ impl From<PayloadError> for AccessError {
 }
 
 impl Access {
+    /// Records the evaluation of one of flagd's flags, or with `None` that the reader has fetched all of them.
+    #[inline]
+    pub(crate) fn record_use(&self, reader: &Reader, flag: Option<&str>) {
+        let (names, key) = (&self.adoption.names, reader.holder.hash().id());
+        // Anyone with a public key could otherwise keep a flag in use.
+        if names.is_news(key, flag) && self.sender_of(reader) == Sender::Server {
+            let environment = reader.environment.to_string();
+            let Some(flag) = flag else { return names.note(&environment, Subject::ReadsAll(key)) };
+            names.note(&environment, Subject::Object(&Type::Flag.id(flag)));
+            names.note(&environment, Subject::Reports(key));
+        }
+    }
+
+    /// Records that a report of the reader was dropped.
+    pub(crate) fn record_gap(&self, reader: &Reader) {
+        if self.sender_of(reader) == Sender::Server {
+            self.adoption.names.note(&reader.environment.to_string(), Subject::Gap);
+        }
+    }
+
     /// What the reader may see, taken after the consistency check.
     pub async fn look<'a>(
         &'a self,

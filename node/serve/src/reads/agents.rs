@@ -16,6 +16,7 @@ use super::access::{Access, Reader};
 use super::counting::delivery;
 use super::visible::Visible;
 use crate::adoption::{Permit, TrackedAgent};
+use crate::events::Sender;
 use crate::listener;
 
 /// The key is part of it, so that the holder of another key cannot speak for an agent.
@@ -125,6 +126,13 @@ impl Agent {
         visible: &Visible<'_>,
         access: &Access,
     ) {
+        if !report.used.is_empty() && access.sender_of(reader) == Sender::Server {
+            access.adoption.names.of_agent(
+                &reader.environment.to_string(),
+                reader.holder.hash().id(),
+                &report.used,
+            );
+        }
         let take_permit = || -> Option<Permit> {
             let permit = access.streams.count(reader.claimant())?;
             Some(Box::new(move || permit.is_displaced()))

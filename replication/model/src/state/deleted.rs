@@ -121,6 +121,7 @@ impl Directory {
             pins: _,
             pinnings,
             queue: _,
+            schemas: _,
             // The rest belongs to the cluster.
             state_version: _,
             clock_ms: _,
@@ -169,6 +170,7 @@ impl Directory {
         rows.extend(self.pins(at).map(|(number, _)| RowKey::Pin(at.clone(), number)));
         rows.extend(pinnings.get(at).map(|_| RowKey::Pinning(at.clone())));
         rows.extend(self.queue_rows(at).map(|(number, _)| RowKey::Queued(at.clone(), number)));
+        rows.extend(self.schemas(at).map(|(id, _)| RowKey::Schema(at.clone(), id.to_owned())));
         rows
     }
 

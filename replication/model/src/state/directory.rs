@@ -53,6 +53,7 @@ pub struct Directory {
     pub(crate) pins: RedBlackTreeMapSync<(EnvironmentRef, u64), Arc<Pin>>,
     pub(crate) pinnings: RedBlackTreeMapSync<EnvironmentRef, Pinning>,
     pub(crate) queue: RedBlackTreeMapSync<(EnvironmentRef, u64), Arc<QueuedChange>>,
+    pub(crate) schemas: RedBlackTreeMapSync<(EnvironmentRef, String), super::Schema>,
     pub(crate) deleted: RedBlackTreeMapSync<Owner, Deleted>,
     /// Derived from `deleted`, not stored.
     pub(crate) deleted_credentials: RedBlackTreeMapSync<KeyId, Owner>,

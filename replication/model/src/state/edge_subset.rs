@@ -36,6 +36,7 @@ impl Directory {
             pins: _,
             pinnings: _,
             queue: _,
+            schemas: _,
             deleted: _,
             deleted_credentials: _,
             purged: _,
@@ -99,6 +100,7 @@ impl Directory {
             | RowKey::Pin(..)
             | RowKey::Pinning(_)
             | RowKey::Queued(..)
+            | RowKey::Schema(..)
             | RowKey::Deletion(_)
             | RowKey::Deleted(..)
             | RowKey::Purged(_)
@@ -143,6 +145,7 @@ impl Directory {
             | RowKey::Pin(..)
             | RowKey::Pinning(_)
             | RowKey::Queued(..)
+            | RowKey::Schema(..)
             | RowKey::Deletion(_)
             | RowKey::Deleted(..)
             | RowKey::Purged(_)

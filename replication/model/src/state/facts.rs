@@ -57,7 +57,10 @@ impl State {
         let Some(at) = command.mutation.written_environment() else { return false };
         let directory = &self.directory;
         // The pins of lists stop only sources, whose checksum notices a change.
-        let has_pin_after = |counter| directory.pins_after(at, counter).any(|(_, pin)| !pin.is_of_list());
+        let has_guard_after = |counter| {
+            directory.pins_after(at, counter).any(|(_, pin)| !pin.is_of_list())
+                || directory.schemas(at).any(|(_, schema)| schema.number > counter)
+        };
         let rollout = || directory.running_rollout(at).map(|running| running.version);
         let head = || directory.environment(at).map(|environment| environment.head);
         let is_overtaken = |facts: &Facts| {
@@ -82,7 +85,7 @@ impl State {
                 true
             }
             (_, Some(facts)) => {
-                facts.seen.is_some_and(|seen| has_pin_after(seen.counter) || seen.rollout != rollout())
+                facts.seen.is_some_and(|seen| has_guard_after(seen.counter) || seen.rollout != rollout())
                     || facts
                         .kept_stops
                         .iter()
@@ -94,7 +97,7 @@ impl State {
                     })
             }
             // A new leader has not applied the raise of the state version yet.
-            (Mutation::Publish { .. } | Mutation::Rollback { .. }, None) => has_pin_after(0),
+            (Mutation::Publish { .. } | Mutation::Rollback { .. }, None) => has_guard_after(0),
             (_, None) => false,
         }
     }
@@ -158,6 +161,9 @@ impl State {
         self.republish_stops(at, &facts, changes);
         if facts.origin == Origin::Publish && version.is_some() {
             self.edit_pinning(at, changes, |pinning| pinning.last_publisher = Some(facts.principal));
+        }
+        for change in facts.schemas {
+            self.change_schema(at, change, time_ms, changes);
         }
         for number in facts.takes {
             self.take_queued(at, number, facts.step.as_ref(), outcome, changes);

@@ -12,7 +12,7 @@ use super::rollouts::{nth, overrides_from_proto, overrides_to_proto};
 use super::{DecodeError, array, format_from_proto};
 use crate::command::Amendment;
 use crate::facts::{
-    ChangedId, ChangedIds, Cleared, DroppedChange, Facts, ObjectEdit, Origin, Seen, TakenStep,
+    ChangedId, ChangedIds, Cleared, DroppedChange, Facts, ObjectEdit, Origin, SchemaChange, Seen, TakenStep,
 };
 use crate::id_list::IdHashes;
 use crate::ids::{Digest, KeyHash, RequestId};
@@ -45,6 +45,12 @@ pub(super) fn facts_to_proto(facts: &Facts) -> pb::Facts {
         fingerprint: optional_bytes(facts.fingerprint),
         publications: facts.publications.iter().map(publication_to_proto).collect(),
         leaving_pins: facts.leaving_pins.clone(),
+        schemas: facts
+            .schemas
+            .iter()
+            .cloned()
+            .map(|SchemaChange { id, text }| pb::facts::Schema { id, text })
+            .collect(),
         cleared: facts
             .cleared
             .map(|Cleared { clearance, head }| pb::facts::Cleared { clearance: clearance as u32, head }),
@@ -78,6 +84,11 @@ pub(super) fn facts_from_proto(facts: pb::Facts) -> Result<Facts, DecodeError> {
         fingerprint: optional_array(&facts.fingerprint, "fingerprint")?,
         publications: facts.publications.iter().map(publication_from_proto).collect::<Result<_, _>>()?,
         leaving_pins: facts.leaving_pins,
+        schemas: facts
+            .schemas
+            .into_iter()
+            .map(|pb::facts::Schema { id, text }| SchemaChange { id, text })
+            .collect(),
         cleared: facts.cleared.map(cleared).transpose()?,
         step: facts.step.map(step).transpose()?,
         drops: facts

@@ -23,6 +23,7 @@ use crate::fleet::{Event, FirstTokens, Placement, TokenPrefix};
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, RequestId, Version};
 use crate::project::{Environment, Project, Release, ServedPointer};
 use crate::quota::QuotaOverride;
+use crate::state::Schema;
 use crate::state::{Remembered, Repeats};
 
 pub(crate) fn clock_row(time_ms: u64, expiry_held_until_ms: u64, ticks: u64) -> Vec<u8> {
@@ -273,6 +274,16 @@ pub(crate) fn read_placement_row(row: &[u8]) -> Result<Placement, DecodeError> {
         regions: names(&row.regions)?,
         repair_after_ms: row.repair_after_ms,
     })
+}
+
+pub(crate) fn schema_row(schema: &Schema) -> Vec<u8> {
+    pb::SchemaRow { text: schema.text.to_string(), time_ms: schema.time_ms, number: schema.number }
+        .encode_to_vec()
+}
+
+pub(crate) fn read_schema_row(row: &[u8]) -> Result<Schema, DecodeError> {
+    let pb::SchemaRow { text, time_ms, number } = pb::SchemaRow::decode(row)?;
+    Ok(Schema { text: text.into(), time_ms, number })
 }
 
 pub(crate) fn first_tokens_row(tokens: &FirstTokens) -> Vec<u8> {

@@ -44,6 +44,7 @@ fn owner_of(directory: &Directory, key: &RowKey) -> Option<Owner> {
         | RowKey::Rollout(at)
         | RowKey::Pin(at, _)
         | RowKey::Pinning(at)
+        | RowKey::Schema(at, _)
         | RowKey::Queued(at, _) => Some(at.into()),
         RowKey::IdList(list) | RowKey::IdListChunk(list, _) => Some(Owner::from(&list.environment)),
         RowKey::Key(hash)

@@ -158,11 +158,11 @@ proptest! {
             let paused_before = if pauses_again { 0 } else { paused(&state) };
             // A list of first tokens has a record only if it retires one.
             let tick = matches!(command.mutation, Mutation::Tick | Mutation::ListFirstTokens { .. });
-            let is_cleared = command.facts.as_ref().is_some_and(|facts| facts.cleared.is_some());
+            let has_more = command.facts.as_ref().is_some_and(|facts| facts.cleared.is_some() || !facts.schemas.is_empty());
             let changes = state.apply(command).changes;
             let grown = state.directory().audit_head().sequence - before;
-            // The consequences for a mirror, a rollout, pins, the queue and approvals have further records.
-            let rolls = is_cleared || paused(&state) > paused_before || changes.rows.iter().any(|(key, _)| {
+            // The consequences for a mirror, a rollout, pins, the queue, approvals and schemas have further records.
+            let rolls = has_more || paused(&state) > paused_before || changes.rows.iter().any(|(key, _)| {
                 matches!(RowKey::decode(key), Ok(RowKey::Rollout(_) | RowKey::Pin(..) | RowKey::Queued(..)))
             });
             let grown = if rolls { grown.min(1) } else { grown };

@@ -69,6 +69,7 @@ const FEATURES: &[Feature] = &[
     (9, "a ramp with a pass", |it| {
         has_queued(it, |change| change.plan.ramp.as_ref().is_some_and(|it| it.pass.is_some()))
     }),
+    (9, "a schema", |it| it.environments().any(|(at, _)| it.schemas(at).next().is_some())),
     (9, "a closing step", |it| has_queued(it, |change| change.plan.is_closing())),
     (9, "a dropped change", |it| it.environments().any(|(at, _)| it.dropped(at).next().is_some())),
 ];

@@ -37,9 +37,9 @@ const COMPARING_TIME_OF_SEARCH: Duration = Duration::from_millis(25);
 const REVIEW_PATIENCE: Duration = Duration::from_millis(250);
 
 #[derive(Default)]
-struct LastChanges {
-    by_id: HashMap<Id, LastChange>,
-    is_pending: bool,
+pub(super) struct LastChanges {
+    pub(super) by_id: HashMap<Id, LastChange>,
+    pub(super) is_pending: bool,
 }
 
 pub(super) async fn describe_objects(
@@ -145,6 +145,7 @@ async fn describe_release(
     for (object, additions) in listed.objects.iter().zip(&mut response.additions) {
         let fault = review.as_ref().and_then(|review| review.fault(&object.id));
         additions.fault = fault.map(|fault| fault.message.clone()).unwrap_or_default();
+        additions.last_used_ms = caller.access().adoption.usage.last_use_ms(at, &object.id);
         additions.last_change = last.by_id.get(&*object.id).map(|LastChange { release, edit }| {
             let mut entry = history::entry(release);
             edit.as_str().clone_into(&mut entry.change);
@@ -157,7 +158,7 @@ async fn describe_release(
 }
 
 /// Follows the releases back from `newest` until it has found a change of all `count` wanted objects.
-async fn last_changes(
+pub(super) async fn last_changes(
     caller: &Caller,
     directory: &Directory,
     at: &EnvironmentRef,

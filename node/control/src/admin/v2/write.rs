@@ -3,7 +3,7 @@
 use meridian_flags::findings::rule;
 use meridian_flags::formats::change::Accepted;
 use meridian_model::Format;
-use meridian_model::facts::Origin;
+use meridian_model::facts::{Origin, SchemaChange};
 use meridian_model::id_list::IdHashes;
 use meridian_model::queue::{Edit, EditKind, ObjectChange};
 use meridian_proto::admin_v2 as pb;
@@ -21,11 +21,16 @@ use crate::writes::{
 };
 
 pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<WriteResponse, Status> {
+    let options = options(request.options.unwrap_or_default())?;
     let write = Write {
         at: lookup::environment_name(&request.project, &request.environment)?,
         id: parse_request_id(&request.request_id)?,
-        what: what(request.what)?,
-        options: options(request.options.unwrap_or_default())?,
+        what: if request.what.is_none() && !options.schemas.is_empty() {
+            What::Schemas
+        } else {
+            what(request.what)?
+        },
+        options,
     };
     let freshness = (write.options.mode != Mode::Commit).then(|| caller.freshness());
     let source = caller.handle().catalog().view().directory.pinning(&write.at).and_then(|it| it.source);
@@ -173,7 +178,8 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         is_automatic: given.automatic,
         is_from_queue: false,
         is_approved: false,
-        timing: given.timing.map(queue::timing).transpose()?,
+        schemas: given.schemas.into_iter().map(|it| SchemaChange { id: it.flag, text: it.text }).collect(),
+        timing: given.timing.filter(|it| *it != pb::Timing::default()).map(queue::timing).transpose()?,
     })
 }
 
@@ -197,6 +203,7 @@ pub(super) fn accepted(names: Vec<String>) -> Result<Accepted, Status> {
 
 fn response(answer: Receipt) -> WriteResponse {
     let mut response = WriteResponse::default();
+    response.changed_schemas.clone_from(&answer.changed_schemas);
     response.set_effect(match answer.effect {
         Effect::Released => pb::Effect::Released,
         Effect::Unchanged => pb::Effect::Unchanged,
@@ -205,7 +212,7 @@ fn response(answer: Receipt) -> WriteResponse {
         Effect::ListChanged(_) => pb::Effect::ListChanged,
     });
     response.set_kind(match answer.kind {
-        None => pb::WriteKind::Unspecified,
+        None | Some(Kind::Schemas) => pb::WriteKind::Unspecified,
         Some(Kind::Stop) => pb::WriteKind::Stop,
         Some(Kind::Resume) => pb::WriteKind::Resume,
         Some(Kind::Switch) => pb::WriteKind::Switch,

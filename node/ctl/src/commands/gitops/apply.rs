@@ -24,7 +24,7 @@ use super::token::Right;
 use super::token::Token;
 use super::undone::{Cause, Item, Ledger, is_about_one_write};
 use super::wait::Awaited;
-use super::work::{self, Work};
+use super::work::Work;
 use super::{bounds, check, matched, pins, report, wait, writes};
 use crate::commands::quota::QuotaOverride;
 use crate::commands::rollout::take_back::TakeBack;
@@ -206,7 +206,7 @@ impl Applier<'_> {
             }
             Err(error) => return Err(writes::failed(error)),
         };
-        let arrival = TakeBack::of_version(self.run.client, &work::parse(&name)?, version).await;
+        let arrival = TakeBack::of_version(self.run.client, &super::plan::parse(&name)?, version).await;
         let aborted = json!({
             "project": change.project, "environment": change.environment,
             "aborted_version": planned.version, "version": version, "arrival": arrival,
@@ -224,7 +224,7 @@ impl Applier<'_> {
         }
         change.expect_version = version;
         if planned.suffices {
-            self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: false });
+            self.awaited.push(Awaited { at: super::plan::parse(&name)?, version, is_quiet: false });
         }
         Ok(planned.suffices)
     }
@@ -237,13 +237,21 @@ impl Applier<'_> {
         let state = &self.state;
         for release in &plan.on_its_way {
             let name = format!("{}/{}", release.project, release.environment);
-            self.awaited.push(Awaited { at: work::parse(&name)?, version: release.version, is_quiet: false });
+            self.awaited.push(Awaited {
+                at: super::plan::parse(&name)?,
+                version: release.version,
+                is_quiet: false,
+            });
         }
         for applied in plan.changes.extract_if(.., |change| is_applied(state, change)) {
             let name = applied.name();
             let rolling_out = state.rolling_out(&name, &applied.digest).and(state.running_version(&name));
             let version = rolling_out.unwrap_or(state.head(&name).version);
-            self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: rolling_out.is_none() });
+            self.awaited.push(Awaited {
+                at: super::plan::parse(&name)?,
+                version,
+                is_quiet: rolling_out.is_none(),
+            });
         }
         // A job that runs again after a failed wait has nothing left to publish, and must not pass for that reason.
         let waits = matches!(self.run.on_refusal, OnRefusal::Wait { .. });
@@ -253,7 +261,7 @@ impl Applier<'_> {
             {
                 let name = format!("{}/{}", file.project, file.environment);
                 let version = state.head(&name).version;
-                self.awaited.push(Awaited { at: work::parse(&name)?, version, is_quiet: true });
+                self.awaited.push(Awaited { at: super::plan::parse(&name)?, version, is_quiet: true });
             }
         }
         plan.limits.retain(|limit| state.limits.get(&limit.project) != Some(&limit.directory));

@@ -4,6 +4,7 @@
 //! configs/shop/production.json            any JSON, for environment production of project shop
 //! configs/shop/staging.statsig.json       a Statsig project
 //! configs/shop/staging.lists/beta.txt     the ID list beta of shop/staging
+//! configs/shop/staging.schemas/           its schemas: flags/NAME.json, or document.json
 //! configs/blog/production.flagd.json      a flagd flag set
 //! configs/blog/nginx.text.conf            any text, for environment nginx
 //! configs/shop/project.toml               the project's quota, and the policies of its environments
@@ -63,6 +64,7 @@ pub(super) struct Directory {
     pub(super) left_out: LeftOut,
     pub(super) configs: Vec<ConfigFile>,
     pub(super) lists: Vec<ListFile>,
+    pub(super) schemas: Vec<SchemaFile>,
     /// By project.
     pub(super) limits: Vec<(String, Quota)>,
     pub(super) policies: BTreeMap<String, Policy>,
@@ -80,6 +82,14 @@ pub(super) struct ConfigFile {
 #[derive(Debug)]
 pub(super) struct ListFile {
     pub(super) list: ListName,
+    pub(super) path: PathBuf,
+}
+
+#[derive(Debug)]
+pub(super) struct SchemaFile {
+    pub(super) environment: EnvironmentName,
+    /// Empty for the whole document.
+    pub(super) flag: String,
     pub(super) path: PathBuf,
 }
 
@@ -141,13 +151,14 @@ impl TopLevel {
                 found.add(project, &file)?;
             }
         }
-        let Directory { configs, lists, limits, policies, choices, .. } = &mut found;
-        if configs.len() + lists.len() + limits.len() + policies.len() + choices.len() == 0 {
+        let Directory { configs, lists, schemas, limits, policies, choices, .. } = &mut found;
+        if configs.len() + lists.len() + schemas.len() + limits.len() + policies.len() + choices.len() == 0 {
             return Err(CommandError::local(format!("{} holds no configs", self.path.display()))
                 .hint("write PROJECT/ENVIRONMENT.json in it, for example shop/production.json"));
         }
         configs.sort_by_cached_key(|file| file.environment.to_string());
         lists.sort_by_cached_key(|file| (file.environment(), file.list.name.clone()));
+        schemas.sort_by_cached_key(|file| (file.environment.to_string(), file.flag.clone()));
         limits.sort_by(|(one, _), (other, _)| one.cmp(other));
         choices.sort_by_cached_key(|(environment, _)| environment.to_string());
         if let Some(twice) = configs.windows(2).find(|pair| pair[0].environment == pair[1].environment) {
@@ -163,22 +174,26 @@ impl Directory {
     /// Drops the environments that are not the token's. Fails if all are, because a pipeline with the wrong token must
     /// not be green.
     pub(super) fn keep_environments_of(&mut self, token: &Token) -> Result<(), CommandError> {
-        let Self { configs, lists, limits, choices, left_out, .. } = self;
+        let Self { configs, lists, schemas, limits, choices, left_out, .. } = self;
         let skipped = &mut left_out.skipped_in_projects;
         configs.retain(|file| token.keeps(file.environment.to_string(), skipped));
         lists.retain(|file| token.keeps(file.environment(), skipped));
+        schemas.retain(|file| token.keeps(file.environment.to_string(), skipped));
         choices.retain(|(at, _)| token.keeps(at.to_string(), skipped));
         limits.retain(|(project, _)| token.keeps(format!("{project}/{PROJECT_FILE}"), skipped));
-        if !skipped.is_empty() && configs.len() + lists.len() + limits.len() + choices.len() == 0 {
+        if !skipped.is_empty()
+            && configs.len() + lists.len() + schemas.len() + limits.len() + choices.len() == 0
+        {
             return Err(token.is_for_none_of(skipped));
         }
         Ok(())
     }
 
-    /// Each `project/environment` that has a document or a list.
+    /// Each `project/environment` that has a document, a list or a schema.
     pub(super) fn environments(&self) -> BTreeSet<String> {
         let configs = self.configs.iter().map(|file| file.environment.to_string());
-        configs.chain(self.lists.iter().map(ListFile::environment)).collect()
+        let schemas = self.schemas.iter().map(|file| file.environment.to_string());
+        configs.chain(schemas).chain(self.lists.iter().map(ListFile::environment)).collect()
     }
 
     fn add(&mut self, project: &DirEntry, file: &DirEntry) -> Result<(), CommandError> {
@@ -196,6 +211,8 @@ impl Directory {
             for list in entries(&file.path())? {
                 self.lists.push(list_file(project, environment, &list)?);
             }
+        } else if let Some(environment) = name(file).strip_suffix(".schemas") {
+            self.schemas.extend(schema_files(&format!("{}/{environment}", name(project)), &file.path())?);
         } else {
             self.configs.push(config(project, file)?);
         }
@@ -318,6 +335,27 @@ fn list_file(project: &DirEntry, environment: &str, file: &DirEntry) -> Result<L
     let environment = format!("{}/{environment}", name(project));
     let environment = environment.parse().map_err(|error: NameError| wrong(error.to_string()))?;
     Ok(ListFile { list: ListName::new(&environment, list), path })
+}
+
+fn schema_files(environment: &str, directory: &Path) -> Result<Vec<SchemaFile>, CommandError> {
+    let environment: EnvironmentName =
+        environment.parse().map_err(|error: NameError| invalid(directory, &error.to_string()))?;
+    let file = |flag: Option<&str>, path: PathBuf| match flag {
+        Some(flag) => Ok(SchemaFile { environment: environment.clone(), flag: flag.to_owned(), path }),
+        None => Err(invalid(&path, "is not a schema")
+            .hint("name it flags/FLAG.json or document.json, or let its name begin with a dot")),
+    };
+    let mut files = Vec::new();
+    for entry in entries(directory)? {
+        if name(&entry) == "flags" {
+            for flag in entries(&entry.path())? {
+                files.push(file(name(&flag).strip_suffix(".json"), flag.path())?);
+            }
+        } else {
+            files.push(file((name(&entry) == "document.json").then_some(""), entry.path())?);
+        }
+    }
+    Ok(files)
 }
 
 fn entries(directory: &Path) -> Result<Vec<DirEntry>, CommandError> {

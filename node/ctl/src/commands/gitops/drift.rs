@@ -19,6 +19,7 @@ use super::plan::ChangedQuota;
 use super::policies::PolicyChanges;
 use super::prune::WithoutFile;
 use super::release::{self, Candidate, DryRun, Undoes, digest};
+use super::schemas::{self, PlannedSchemas};
 use crate::commands::history;
 use crate::commands::id_lists::difference::Summary;
 use crate::error::CommandError;
@@ -49,6 +50,12 @@ pub(crate) async fn drift(client: &Client, args: DriftArgs, output: Output) -> R
         stopping.extend(list.pins.iter().map(|pin| (file.environment(), pin.id.clone())));
         drift.lists.push(DriftedList { summary: list.difference.summary, pins: list.pins });
     }
+    for files in directory.schemas.chunk_by(|a, b| a.environment == b.environment) {
+        match schemas::compare(client, files).await? {
+            Some(differing) => drift.schemas.push(differing),
+            None => drift.unchanged += 1,
+        }
+    }
     let environments = directory.environments();
     let chosen = directory.choices.iter().map(|(environment, _)| environment.to_string()).collect();
     drift.without_file = WithoutFile::all(&state, &directory.projects, &environments, &chosen);
@@ -65,6 +72,8 @@ pub(crate) async fn drift(client: &Client, args: DriftArgs, output: Output) -> R
 struct Drift {
     environments: Vec<Drifted>,
     lists: Vec<DriftedList>,
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    schemas: Vec<PlannedSchemas>,
     limits: Vec<ChangedQuota>,
     #[serde(flatten)]
     rollouts: PolicyChanges,
@@ -119,7 +128,11 @@ struct DriftedList {
 
 impl Drift {
     fn count(&self) -> usize {
-        self.environments.len() + self.lists.len() + self.limits.len() + self.rollouts.count()
+        self.environments.len()
+            + self.lists.len()
+            + self.schemas.len()
+            + self.limits.len()
+            + self.rollouts.count()
     }
 }
 
@@ -139,6 +152,7 @@ impl Drifted {
             document: input::document(&path, *format)?,
             path: &path,
             lists: Vec::new(),
+            schemas: Vec::new(),
         };
         let name = at.to_string();
         let digest = digest(&candidate.document);
@@ -220,6 +234,7 @@ impl View for Drift {
             writeln!(to, "{summary}")?;
             Stop::lines(pins, now_ms).try_for_each(|(line, _)| writeln!(to, "  {line}"))?;
         }
+        self.schemas.iter().try_for_each(|it| it.text(to))?;
         self.rollouts.text(to)?;
         self.without_file.iter().try_for_each(|it| writeln!(to, "{}", it.text()))?;
         OtherPin::write_all(&self.other_pins, now_ms, to)?;

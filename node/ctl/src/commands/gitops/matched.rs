@@ -9,7 +9,7 @@ use super::plan::Plan;
 use super::release::{self, Candidate};
 use super::token::Right;
 use super::undone::Item;
-use super::{check, id_lists, work, writes};
+use super::{check, id_lists, writes};
 use crate::commands::history;
 use crate::error::CommandError;
 use crate::format::DocumentFormat;
@@ -38,7 +38,7 @@ pub(super) async fn check(applier: &mut Applier<'_>, plan: &Plan) -> Result<(), 
         let change = match part {
             Part::File(Subject::Document { version, document }) => {
                 let now = applier.state.head(&name).version;
-                let at = work::parse(&name)?;
+                let at = super::plan::parse(&name)?;
                 if now != *version && !has_document(applier, &at, *version, document.as_deref()).await? {
                     outdated = Some(format!("{name} is at version {now}, no longer at {version}"));
                 }
@@ -95,7 +95,8 @@ async fn has_document(
         if state.rolling_out(&at.to_string(), &release::digest(&document)).is_some() {
             return Ok(true);
         }
-        let candidate = Candidate { at, format, document, path: "the file", lists: Vec::new() };
+        let candidate =
+            Candidate { at, format, document, path: "the file", lists: Vec::new(), schemas: Vec::new() };
         let dry_run = release::dry_run(run.client, state, &candidate, None, overrides).await?;
         Ok(dry_run.changes_nothing() && !dry_run.reverts_rollout())
     };

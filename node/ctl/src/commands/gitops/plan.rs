@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Client;
 use meridian_client::proto::admin::Quota;
+use meridian_client::proto::admin_v2::Mode;
 use serde::{Deserialize, Serialize};
 
 use super::agreement::{Agreement, Subject};
@@ -17,11 +18,13 @@ use super::pins::{self, OtherPin};
 use super::policies::PolicyChanges;
 use super::prune::{self, WithoutFile};
 use super::release::{self, Candidate, Planned, PlannedRelease, digest};
+use super::schemas::{self, PlannedSchemas};
 use super::token::{Right, Token};
 use super::undone::{Item, Ledger, is_about_one_write};
 use crate::commands::rollout::definition::Policy;
 use crate::error::{CommandError, Kind};
 use crate::input;
+use crate::names::EnvironmentName;
 
 /// The JSON form is also the input of `apply --plan`, so it includes the documents.
 #[derive(Debug, Default, Serialize, Deserialize)]
@@ -33,6 +36,8 @@ pub(super) struct Plan {
     pub(super) overrides: Overrides,
     pub(super) changes: Vec<PlannedRelease>,
     pub(super) lists: Vec<PlannedList>,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) schemas: Vec<PlannedSchemas>,
     pub(super) limits: Vec<ChangedQuota>,
     #[serde(flatten, skip_deserializing)]
     pub(super) rollouts: PolicyChanges,
@@ -138,17 +143,37 @@ pub(super) async fn make_plan(
     plan.add_matched_settings(&state, &directory);
     let environments = directory.environments();
     let chosen: BTreeSet<_> = directory.choices.iter().map(|(at, _)| at.to_string()).collect();
-    let Directory { configs, lists, limits, left_out, projects, .. } = directory;
+    let Directory { configs, lists, schemas, limits, left_out, projects, .. } = directory;
     for file in &lists {
         if let Err(error) = plan.add_list(client, &state, file).await {
             let list = &file.list;
             refuse(Item::of(&list.project, &list.environment, id_lists::pin_id(&list.name)), error)?;
         }
     }
+    let item = |at: &EnvironmentName, part: &str| {
+        Item::of(at.project.as_str(), at.environment.as_str(), part.to_owned())
+    };
+    for files in schemas.chunk_by(|a, b| a.environment == b.environment) {
+        match schemas::compare(client, files).await {
+            Ok(Some(differing)) => plan.schemas.push(differing),
+            Ok(None) => plan.unchanged += 1,
+            Err(error) => refuse(item(&files[0].environment, "schemas"), error)?,
+        }
+    }
+    let mut refused = BTreeSet::new();
     for file in &configs {
         if let Err(error) = plan.add_document(client, &state, file).await {
-            let (project, environment) = file.environment.parts();
-            refuse(Item::of(&project, &environment, "document".to_owned()), error)?;
+            refused.insert(file.environment.to_string());
+            refuse(item(&file.environment, "document"), error)?;
+        }
+    }
+    // The dry run of a document has checked those of its environment.
+    let is_alone =
+        |name: &String| !refused.contains(name) && plan.changes.iter().all(|it| it.name() != *name);
+    for differing in plan.schemas.iter().filter(|it| is_alone(&it.name())) {
+        let at = parse(&differing.name())?;
+        if let Err(error) = differing.send(client, &at, Mode::Plan).await {
+            refuse(item(&at, "schemas"), error)?;
         }
     }
     plan.unchanged += limits.len();
@@ -177,7 +202,7 @@ pub(super) async fn make_plan(
 
 impl Plan {
     pub(super) fn count(&self) -> usize {
-        self.changes.len() + self.lists.len() + self.limits.len() + self.rollouts.count()
+        self.changes.len() + self.lists.len() + self.schemas.len() + self.limits.len() + self.rollouts.count()
     }
 
     pub(super) async fn check_bounds(
@@ -210,6 +235,7 @@ impl Plan {
         let others = token.other_projects(named)?;
         self.changes.retain(|it| !others.contains(&it.project));
         self.lists.retain(|it| !others.contains(&it.name().project));
+        self.schemas.retain(|it| !others.contains(&it.project));
         self.limits.retain(|it| !others.contains(&it.project));
         self.rollouts.policy_choices.retain(|it| !others.contains(&it.project));
         self.on_its_way.retain(|it| !others.contains(&it.project));
@@ -222,6 +248,7 @@ impl Plan {
         let mut keeps = |project: &str, name: &str| token.keeps(format!("{project}/{name}"), skipped);
         self.changes.retain(|it| keeps(&it.project, &it.environment));
         self.lists.retain(|it| keeps(&it.name().project, &it.name().environment));
+        self.schemas.retain(|it| keeps(&it.project, &it.environment));
         self.limits.retain(|it| keeps(&it.project, super::directory::PROJECT_FILE));
         self.rollouts.policy_choices.retain(|it| keeps(&it.project, &it.environment));
         self.on_its_way.retain(|it| keeps(&it.project, &it.environment));
@@ -310,6 +337,12 @@ impl Plan {
                     .iter()
                     .filter(|list| list.environment() == name)
                     .map(PlannedList::id)
+                    .collect(),
+                schemas: self
+                    .schemas
+                    .iter()
+                    .filter(|it| it.name() == name)
+                    .flat_map(|it| it.schemas.clone())
                     .collect(),
             };
             let policy = self.rollouts.policy_of(state, &name);
@@ -405,6 +438,11 @@ impl Plan {
         let all = of_documents.chain(self.lists.iter().map(|it| (it.environment(), &it.pins)));
         all.flat_map(|(name, pins)| pins.iter().map(move |pin| (name.clone(), pin.id.clone()))).collect()
     }
+}
+
+/// Parses the name of an environment in a plan.
+pub(super) fn parse(name: &str) -> Result<EnvironmentName, CommandError> {
+    name.parse().map_err(|error| CommandError::local(format!("the plan is damaged: {error}")))
 }
 
 impl ChangedQuota {

@@ -19,6 +19,7 @@ use super::overrides::Overrides;
 use super::pins::Stop;
 use super::{policies, writes};
 use crate::commands::rollout::definition::Policy;
+use crate::commands::schemas::SchemaText;
 use crate::commands::{history, write};
 use crate::error::{CommandError, Kind};
 use crate::findings;
@@ -55,6 +56,9 @@ pub(super) struct PlannedRelease {
     pub(super) document: String,
     /// Makes a repeated `apply` publish only once.
     pub(super) request_id: String,
+    /// Those that differ from their files. The document may match only these.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub(super) schemas: Vec<SchemaText>,
     pub(super) readers: Readers,
     /// Of the changed objects.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -96,6 +100,7 @@ pub(super) struct Candidate<'a> {
     pub(super) path: &'a str,
     /// The ids of the lists that `apply` writes before it.
     pub(super) lists: Vec<String>,
+    pub(super) schemas: Vec<SchemaText>,
 }
 
 pub(super) enum Planned {
@@ -123,7 +128,14 @@ impl PlannedRelease {
     }
 
     pub(super) fn candidate<'a>(&self, at: &'a EnvironmentName, lists: Vec<String>) -> Candidate<'a> {
-        Candidate { at, format: self.format, document: self.document.clone().into(), path: "the file", lists }
+        Candidate {
+            at,
+            format: self.format,
+            document: self.document.clone().into(),
+            path: "the file",
+            lists,
+            schemas: self.schemas.clone(),
+        }
     }
 }
 
@@ -252,6 +264,7 @@ pub(super) async fn plan(
         document: String::from_utf8(candidate.document.into())
             .map_err(|_| CommandError::local("is not UTF-8").about(path))?,
         request_id: Uuid::new_v4().to_string(),
+        schemas: candidate.schemas,
         readers: Readers { regions: state.regions.clone(), sdk_keys },
         warnings: warnings.map(|finding| findings::line(&finding.clone().into())).collect(),
     })))
@@ -273,6 +286,7 @@ pub(super) async fn dry_run(
     options.reason = "plan".to_owned();
     options.keep_pins = overrides.keep_pins;
     options.with_descriptions = true;
+    options.schemas = candidate.schemas.iter().cloned().map(Into::into).collect();
     options.allow_new_environment = !state.environments.contains_key(&name);
     let accepted = Accept::ALL.iter().filter(|accept| {
         // A leader of 0.6.0 refuses the name `fault`.
@@ -339,6 +353,7 @@ pub(super) mod tests {
             digest: "9f86".into(),
             document: "[ ]".into(),
             request_id: "r".into(),
+            schemas: Vec::new(),
             readers: Readers { regions: vec!["a".into(), "b".into()], sdk_keys: 1 },
             descriptions: Vec::new(),
             diff: String::new(),

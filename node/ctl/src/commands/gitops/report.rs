@@ -78,6 +78,14 @@ impl PlanView<'_> {
         for list in lists {
             if has_space(&text) { self.list(list, now_ms, &mut text)? } else { left_out += 1 }
         }
+        for differing in &self.plan.schemas {
+            differing.text(&mut text)?;
+            if self.is_full {
+                text.write_all(differing.diff.as_bytes())?
+            } else {
+                excerpts.write(&differing.diff, &mut text)?
+            }
+        }
         to.write_all(&text)?;
         if left_out > 0 {
             writeln!(to, "… and {left_out} more documents and lists: `--full` shows them")?;

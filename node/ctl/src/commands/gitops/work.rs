@@ -4,16 +4,17 @@ use std::collections::btree_map::Entry;
 use std::collections::{BTreeMap, VecDeque};
 use std::mem;
 
-use meridian_client::proto::admin_v2::WriteResponse;
+use meridian_client::proto::admin_v2::{Mode, WriteResponse};
 use meridian_client::proto::documents::REST;
 use serde_json::json;
 
 use super::agreement::Subject;
 use super::apply::Applier;
 use super::id_lists::{PlannedList, pin_id};
-use super::plan::Plan;
+use super::plan::{self, Plan};
 use super::policies::ChangedChoice;
 use super::release::PlannedRelease;
+use super::schemas::PlannedSchemas;
 use super::token::Right;
 use super::undone::Item;
 use super::wait::Awaited;
@@ -31,6 +32,7 @@ pub(super) struct Work {
     pub(super) choice: Option<ChangedChoice>,
     pub(super) lists: VecDeque<PlannedList>,
     pub(super) release: Option<PlannedRelease>,
+    schemas: Option<PlannedSchemas>,
     agreements: Vec<Subject>,
     /// The attempts of `--wait` that have failed.
     pub(super) failures: u32,
@@ -51,6 +53,10 @@ impl Work {
             let work = Self::entry(&mut works, release.name())?;
             work.release = Some(release);
         }
+        for schemas in mem::take(&mut plan.schemas) {
+            let work = Self::entry(&mut works, schemas.name())?;
+            work.schemas = Some(schemas);
+        }
         for it in mem::take(&mut plan.agreements) {
             Self::entry(&mut works, format!("{}/{}", it.project, it.environment))?.agreements.push(it.on);
         }
@@ -61,13 +67,18 @@ impl Work {
     pub(super) fn item(&self) -> Item {
         let choice = self.choice.iter().map(|_| "policy".to_owned());
         let lists = self.lists.iter().map(|list| pin_id(&list.name().name));
-        let changes = choice.chain(lists).chain(self.release.iter().map(|_| "document".to_owned())).collect();
+        let document = self.release.iter().map(|_| "document".to_owned());
+        let changes = choice
+            .chain(lists)
+            .chain(document)
+            .chain(self.schemas.iter().map(|_| "schemas".to_owned()))
+            .collect();
         let (project, environment) = self.at.parts();
         Item { project: Some(project), environment: Some(environment), changes }
     }
 
     pub(super) fn has_changes(&self) -> bool {
-        self.choice.is_some() || !self.lists.is_empty() || self.release.is_some()
+        self.choice.is_some() || !self.lists.is_empty() || self.release.is_some() || self.schemas.is_some()
     }
 
     pub(super) async fn apply(&mut self, applier: &mut Applier<'_>) -> Result<(), CommandError> {
@@ -98,6 +109,14 @@ impl Work {
             applier.awaited.push(Awaited { at: self.at.clone(), version, is_quiet: false });
             applier.made(&Change::written(ChangeKind::Publish, &self.at, response));
             self.release = None;
+        }
+        if let Some(planned) = &self.schemas {
+            planned.send(client, &self.at, Mode::Unspecified).await?;
+            for (schema, text) in planned.schemas.iter().zip(planned.lines("is set")) {
+                let set = json!({ "project": planned.project, "environment": planned.environment, "schema": schema.flag });
+                applier.made(&line(set, |_, _| text.clone()));
+            }
+            self.schemas = None;
         }
         if applier.run.token.has(Right::Publisher) {
             self.agree(applier).await?;
@@ -134,12 +153,13 @@ impl Work {
         match works.entry(name) {
             Entry::Occupied(known) => Ok(known.into_mut()),
             Entry::Vacant(new) => {
-                let at = parse(new.key())?;
+                let at = plan::parse(new.key())?;
                 Ok(new.insert(Self {
                     at,
                     choice: None,
                     lists: VecDeque::new(),
                     release: None,
+                    schemas: None,
                     agreements: Vec::new(),
                     failures: 0,
                 }))
@@ -148,14 +168,10 @@ impl Work {
     }
 }
 
-/// Parses the name of an environment in a plan.
-pub(super) fn parse(name: &str) -> Result<EnvironmentName, CommandError> {
-    name.parse().map_err(|error| CommandError::local(format!("the plan is damaged: {error}")))
-}
-
 async fn publish(applier: &Applier<'_>, release: &PlannedRelease) -> Result<WriteResponse, CommandError> {
     let mut options = applier.overrides.document_options(&release.undoes.pins);
     options.with_descriptions = true;
+    options.schemas = release.schemas.iter().cloned().map(Into::into).collect();
     options.expect_version = Some(release.expect_version);
     options.message.clone_from(&applier.message);
     let what = write::document(release.format, release.document.clone().into());

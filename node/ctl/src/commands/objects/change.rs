@@ -19,7 +19,7 @@ use crate::commands::publish::Overrides;
 use crate::commands::queue::ticket;
 use crate::commands::rollout::take_back::TakeBack;
 use crate::commands::rollout::wait::WaitArgs;
-use crate::commands::{history, mirror, write};
+use crate::commands::{history, mirror, schemas, write};
 use crate::error::CommandError;
 use crate::findings;
 use crate::flags::{self, Retry};
@@ -49,6 +49,9 @@ pub struct Terms {
     /// Make the change at this time, which needs Z or an offset: 2027-03-01T09:00+01:00. Implies --queue
     #[arg(long, value_name = "TIME", value_parser = flags::moment)]
     pub(super) at: Option<u64>,
+    /// Set this JSON Schema for the flag together with its new values
+    #[arg(long, value_name = "FILE", hide_short_help = true, conflicts_with_all = ["queue", "at"])]
+    schema: Option<String>,
     /// The further steps of the change, which a command sets.
     #[arg(skip)]
     pub(super) timing: Option<Box<Timing>>,
@@ -89,6 +92,11 @@ pub(super) async fn send(
     output: Output,
 ) -> Result<(), Exit> {
     let mut options = terms.options(based_on);
+    if let Some(path) = &terms.schema {
+        for id in objects.changes.iter().map(|it| &it.id).chain(objects.edits.iter().map(|it| &it.id)) {
+            options.schemas.push(schemas::read(id.clone(), path)?.into());
+        }
+    }
     let Terms { now, queue, wait, validate_only, retry, needs, .. } = terms;
     let is_resume = objects.edits.iter().any(|edit| edit.resume);
     if queue {
@@ -125,6 +133,7 @@ pub(super) async fn send(
             error
         }
     })?;
+    schemas::note_changed(&response, output);
     let version = match (&response.release, response.settled_version) {
         (Some(release), _) => release.version,
         (None, 0) => response.newest_version,

@@ -105,7 +105,7 @@ pub(super) async fn run(client: &Client, list: List, output: Output) -> Result<(
     output.show(&all)
 }
 
-fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 5] {
+fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 6] {
     // The id of a segment may be only a number.
     let name = if id.ends_with(&additions.name) { "" } else { &additions.name };
     let description = format!("{name} {}", additions.description);
@@ -125,6 +125,7 @@ fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 5] {
         format!("{mark}{}", cut(&additions.summary)),
         if additions.needs_stop_value { "needs a value".to_owned() } else { String::new() },
         changed.unwrap_or_default(),
+        or_empty(additions.last_used_ms.map(|time_ms| age(now_ms, time_ms))),
         cut(description.trim()),
         pin.unwrap_or_default(),
     ]
@@ -139,7 +140,7 @@ fn cut(text: &str) -> String {
 
 impl View for Objects {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        const ADDED: [&str; 5] = ["USERS GET", "STOP", "LAST CHANGE", "DESCRIPTION", "PIN"];
+        const ADDED: [&str; 6] = ["USERS GET", "STOP", "LAST CHANGE", "LAST USE", "DESCRIPTION", "PIN"];
         let added = self
             .objects
             .iter()

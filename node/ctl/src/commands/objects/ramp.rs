@@ -24,7 +24,7 @@ use crate::view::line;
 use crate::{flags, script, shell};
 
 #[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("guard").args(["require", "run", "unchecked"]).requires("bake").conflicts_with("at")))]
+#[command(group(ArgGroup::new("guard").args(["require", "run", "unchecked"]).requires("bake").conflicts_with_all(["at", "schema"])))]
 pub struct Ramp {
     /// The environment
     #[arg(value_name = "PROJECT/ENV")]

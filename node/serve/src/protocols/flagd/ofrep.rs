@@ -132,7 +132,11 @@ async fn one_flag(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let key = call.segment("key").into_owned();
     let context = evaluation::read(body, MAX_CONTEXT_BYTES).await.map_err(|error| invalid(&key, error))?;
     let engine = engine(call, &reader, &key, &Consistency::default()).await?;
-    let is_quick = engine.as_ref().and_then(|engine| engine.flag(&key)).is_none_or(Flag::is_quick);
+    let flag = engine.as_ref().and_then(|engine| engine.flag(&key));
+    let is_quick = flag.is_none_or(Flag::is_quick);
+    if flag.is_some() {
+        call.context.access.record_use(&reader, Some(&key));
+    }
     evaluation::respond(call, &reader, context, is_quick, move |context, budget| {
         let flag = engine.as_ref().and_then(|engine| engine.flag(&key)).ok_or_else(|| {
             let hint = "`meridian flag list` shows the flags of an environment";
@@ -161,6 +165,7 @@ async fn all_flags(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
         || json!({"type": "sse", "endpoint": {"requestUri": events::path(headers, reader.holder.hash())}}),
     );
     let is_quick = engine.as_deref().is_none_or(Engine::is_quick);
+    call.context.access.record_use(&reader, None);
     evaluation::respond(call, &reader, context, is_quick, move |context, budget| {
         let mut user = user(context).map_err(|error| invalid("", error))?;
         let flags = engine.iter().flat_map(|engine| engine.evaluate(&mut user, budget));

@@ -144,7 +144,7 @@ async fn report(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let reader = evaluation::admit(call).await?;
     match evaluation::read(body, MAX_REPORT_BYTES).await {
         Ok(report) => metrics::take(call, reader, Sender::Browser, report.into()).await,
-        Err(ContextError::TooLarge) => Ok(metrics::drop_oversized(call)),
+        Err(ContextError::TooLarge) => Ok(metrics::drop_oversized(call, &reader)),
         Err(error) => Err(refuse(error)),
     }
 }

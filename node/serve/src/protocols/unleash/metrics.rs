@@ -125,10 +125,10 @@ pub(super) async fn take(
         Sender::Server | Sender::UnleashEdge => call.context.access.sender_of(&reader),
     };
     let mut claim = intake.reserve(reader.claimant(), call.from, event_sender);
-    let at = reader.environment;
+    let at = reader.environment.clone();
     let body = match claim.read(body, MAX_REPORT_BYTES).await {
         Ok(body) => body,
-        Err(ReadError::TooLarge) => return Ok(drop_oversized(call)),
+        Err(ReadError::TooLarge) => return Ok(drop_oversized(call, &reader)),
         Err(error @ ReadError::BrokeOff) => {
             return Err(Refusal::new(StatusCode::BAD_REQUEST, error, SEND_A_REPORT));
         }
@@ -142,7 +142,7 @@ pub(super) async fn take(
     let (Converted { events, is_cut_off, for_relay }, mut claim) =
         match converted.ok_or(IntakeError::Interrupted)? {
             (Ok(converted), claim) => (converted, claim),
-            (Err(BatchError::TooLarge { .. }), _) => return Ok(drop_oversized(call)),
+            (Err(BatchError::TooLarge { .. }), _) => return Ok(drop_oversized(call, &reader)),
             (Err(BatchError::Json(error)), _) => {
                 let text = format_args!("the body is not a report of metrics: {error}");
                 return Err(Refusal::new(StatusCode::BAD_REQUEST, text, SEND_A_REPORT));
@@ -156,12 +156,14 @@ pub(super) async fn take(
         coding: Coding::Identity,
         session_id,
         sender: event_sender,
+        key: Some(reader.holder.hash().id()),
         is_counted: false,
         claim,
     };
     intake.take(at.clone(), upload).await?;
     if is_cut_off {
         intake.events.count_oversized_report();
+        call.context.access.record_gap(&reader);
     }
     // Comes last, because an SDK sends the counts of a refused report again.
     if let Some(relays) = intake.relays.get() {
@@ -175,7 +177,8 @@ pub(super) async fn take(
 }
 
 /// Only the counter tells the operator, because the SDK sees a success.
-pub(super) fn drop_oversized(call: &Call<'_>) -> Response {
+pub(super) fn drop_oversized(call: &Call<'_>, reader: &Reader) -> Response {
+    call.context.access.record_gap(reader);
     call.context.access.intake.events.count_oversized_report();
     accepted()
 }

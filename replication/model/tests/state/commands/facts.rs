@@ -2,7 +2,7 @@
 
 use meridian_model::command::{Amendment, PendingChange};
 use meridian_model::facts::{
-    ChangedId, ChangedIds, Cleared, DroppedChange, Facts, ObjectEdit, Origin, Seen, TakenStep,
+    ChangedId, ChangedIds, Cleared, DroppedChange, Facts, ObjectEdit, Origin, SchemaChange, Seen, TakenStep,
 };
 use meridian_model::id_list::IdListChange;
 use meridian_model::mirror::{MirrorChange, Source};
@@ -87,6 +87,10 @@ fn facts() -> impl Strategy<Value = Facts> {
             cleared: (n != 1)
                 .then_some(Cleared { clearance: Clearance::ALL[n as usize % Clearance::ALL.len()], head: n }),
             step: (n == 2).then(|| TakenStep { steps_done: 0, digests: vec![Some(Digest([3; 32]))] }),
+            schemas: Vec::from_iter(
+                matches!(n, 4 | 5)
+                    .then(|| SchemaChange { id: IDS[0].into(), text: (n == 4).then(|| "true".into()) }),
+            ),
             ..Facts::new(origin, format!("operator {}", n % 2))
         })
 }

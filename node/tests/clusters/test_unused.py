@@ -1,0 +1,56 @@
+"""What real SDKs evaluate behind an agent is used, also after a restart of every node."""
+
+import pytest
+from harness import CommandError, Node, cluster, install, run, until
+
+PACKAGES = ["statsig-python-core==0.24.2", "UnleashClient==6.9.1", "openfeature-provider-ofrep==0.3.0"]
+PYTHON = install("pip", "unused-python", *PACKAGES) / "bin/python"
+
+# Each asks for `cart`, and ends in order. Statsig's and Unleash's SDKs then send their reports.
+PROGRAMS = {
+    "statsig": """
+from statsig_python_core import Statsig, StatsigOptions, StatsigUser
+sdk = Statsig(key, StatsigOptions(specs_url=f"{url}/v2/download_config_specs", log_event_url=f"{url}/v1/log_event"))
+sdk.initialize().wait()
+assert sdk.check_gate(StatsigUser("u-1"), "cart")
+sdk.shutdown().wait()
+""",
+    "unleash": """
+from UnleashClient import UnleashClient
+sdk = UnleashClient(f"{url}/api", "shop", custom_headers={"Authorization": key}, cache_directory="unleash")
+sdk.initialize_client()
+assert sdk.is_enabled("cart", {"userId": "u-1"})
+sdk.destroy()
+""",
+    "flagd": """
+from openfeature import api
+from openfeature.contrib.provider.ofrep import OFREPProvider
+from openfeature.evaluation_context import EvaluationContext
+api.set_provider_and_wait(OFREPProvider(url, headers_factory=lambda: {"Authorization": f"Bearer {key}"}))
+assert api.get_client().get_boolean_value("cart", False, EvaluationContext("u-1"))
+""",
+}
+
+
+@pytest.mark.parametrize("family", PROGRAMS)
+def test_evaluated_flag_is_used_after_a_restart_of_every_node(isolated, binary, keep, tmp_path, family):
+    shop = keep(cluster(Node.voters([binary] * 3, tmp_path)))
+    shop.meridian("project", "create", "shop")
+    key = shop.create_environment("shop/live")
+    for flag in "cart", "old":
+        shop.meridian("flag", "create", "shop/live", flag, "--format", family, "--share", "100", "--wait")
+
+    def has_verdicts():
+        flags = shop.run("flag", "unused", "shop/live", "--for", "1s")["flags"]
+        return {flag["id"].split("/")[1]: flag["verdict"] for flag in flags} == {"cart": "used", "old": "not_seen"}
+
+    with Node.agent(shop, tmp_path / "agent", key) as agent:
+        agent.wait_until_ready()
+        run(PYTHON, "-c", f"key, url = {key!r}, 'http://{agent.http}'\n{PROGRAMS[family]}")
+        until(has_verdicts, "the report")
+    for node in shop.nodes:
+        node.process.terminate()
+    for node in shop.nodes:
+        node.process.wait()
+        node.launch()
+    until(has_verdicts, "the saved record", despite=(CommandError,))

@@ -1,12 +1,14 @@
 //! Finds a key or a token by its name.
 
+use std::str::FromStr;
+
 use clap::Args;
 use meridian_client::proto::admin::ListKeysRequest;
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 
 use crate::error::{CommandError, Kind};
-use crate::names::{EnvironmentName, Name, NameError, beginning};
+use crate::names::{EnvironmentName, Name, NameError, Parsed, beginning};
 use crate::text::{age, now_ms};
 
 struct Credential {
@@ -30,7 +32,7 @@ struct Found {
 #[derive(Clone, Debug, Args)]
 pub struct WhichKey {
     /// The key's id from `key list`, or its environment
-    #[arg(value_name = "ID|PROJECT/ENV", value_parser = id_or_environment)]
+    #[arg(value_name = "ID|PROJECT/ENV", value_parser = Parsed::<IdOrEnvironment>::new())]
     first: IdOrEnvironment,
     /// After an environment, the key's label
     #[arg(value_name = "LABEL")]
@@ -43,11 +45,11 @@ enum IdOrEnvironment {
     Environment(EnvironmentName),
 }
 
-fn id_or_environment(text: &str) -> Result<IdOrEnvironment, NameError> {
-    if text.contains('/') {
-        text.parse().map(IdOrEnvironment::Environment)
-    } else {
-        text.parse().map(IdOrEnvironment::Id)
+impl FromStr for IdOrEnvironment {
+    type Err = NameError;
+
+    fn from_str(text: &str) -> Result<Self, NameError> {
+        if text.contains('/') { text.parse().map(Self::Environment) } else { text.parse().map(Self::Id) }
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::hash::BuildHasher as _;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use foldhash::quality::FixedState;
@@ -35,7 +35,7 @@ const REFRESH_INTERVAL: Duration = Duration::from_secs(600);
 const MAX_CHANGED: usize = 20_000;
 
 /// A flag whose slot another one has taken only costs more time.
-const RECENT_SLOTS: usize = 16_384;
+const RECENT_SLOTS: usize = 65_536;
 
 pub struct Names {
     /// By the hash of environment and id.
@@ -43,7 +43,7 @@ pub struct Names {
     /// Environment and id, by the same hash. Its lock also serializes updates.
     changed: Mutex<BTreeMap<u64, (String, String)>>,
     /// The hashes of what was recorded in this minute, so that an evaluation takes no lock.
-    recent: Box<[AtomicU64]>,
+    recent: Box<[AtomicU32]>,
 }
 
 #[derive(Clone)]
@@ -57,7 +57,7 @@ impl Default for Names {
         Self {
             uses: Cache::new(MAX_NAMES),
             changed: Mutex::default(),
-            recent: (0..RECENT_SLOTS).map(|_| AtomicU64::new(0)).collect(),
+            recent: (0..RECENT_SLOTS).map(|_| AtomicU32::new(0)).collect(),
         }
     }
 }
@@ -101,8 +101,8 @@ impl Names {
     #[inline]
     pub(crate) fn is_news(&self, key: KeyId, name: Option<&str>) -> bool {
         let hash = FixedState::default().hash_one((key, name, crate::now_ms() / 60_000));
-        let slot = &self.recent[hash as usize % RECENT_SLOTS];
-        slot.load(Ordering::Relaxed) != hash && slot.swap(hash, Ordering::Relaxed) != hash
+        let (slot, tag) = (&self.recent[hash as usize % RECENT_SLOTS], (hash >> 32) as u32);
+        slot.load(Ordering::Relaxed) != tag && slot.swap(tag, Ordering::Relaxed) != tag
     }
 
     /// Takes over what an agent with this key has recorded.

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::hints::advised;
-use crate::support::{Fixture, Operator, until};
+use crate::support::{Fixture, Operator, http_get, until};
 
 struct Guarded {
     at: Fixture,
@@ -160,6 +160,50 @@ fn revocation_drops_a_request_or_takes_its_approval_back() {
     team.at.run("queue list ENV").says(&["waits for an approval"]);
     team.at.run("operator revoke approve-revoked-ann").ok();
     team.at.run("queue list ENV").says(&["no change is queued", "was revoked"]);
+}
+
+#[test]
+fn request_whose_end_passes_is_dropped_with_an_alert() {
+    let team = guarded("approve-late");
+    team.ann.run("flag disable ENV cart").ok();
+    let until_then = crate::schedules::in_seconds(10);
+    team.ask(&team.ann, &format!("flag enable ENV cart --until {until_then}"));
+    until("the request is dropped", || team.ann.run("queue list ENV").ok().contains("its end came before"));
+    until("the drop is counted", || {
+        let (_, metrics) = http_get(&team.at.cluster.admin["solo"], "/metrics").unwrap();
+        metrics.lines().any(|line| line.contains("\"queue_halt\"") && !line.ends_with(" 0"))
+    });
+}
+
+#[test]
+fn mirror_is_held_by_an_approval_or_a_schema_and_still_switches_off() {
+    let at = Fixture::empty("approve-mirror");
+    let source = |state: &str, share: u32, limit: u32| {
+        let split = json!({"fractional": [["on", share], ["off", 100 - share]]});
+        let cart = json!({"state": state, "variants": {"on": true, "off": false}, "defaultVariant": "off", "targeting": split});
+        let limit = json!({"state": "ENABLED", "variants": {"x": limit}, "defaultVariant": "x", "meridianSafeValue": "x"});
+        at.write("source.json", json!({"flags": {"cart": cart, "limit": limit}}));
+    };
+    let run = "mirror run ENV --from flagd --url DIR/source.json --once";
+    source("ENABLED", 50, 5);
+    for line in ["mirror add ENV --from flagd --url DIR/source.json", run, "env set ENV --approvals on"] {
+        at.run(line).ok();
+    }
+    at.admin.with_file("schema set ENV FILE --flag limit", &json!({"maximum": 9})).ok();
+    for ((state, share, limit), hold, served) in [
+        (("ENABLED", 80, 5), "second person", ("ENABLED", 50)),
+        (("ENABLED", 20, 5), "", ("ENABLED", 20)),
+        (("DISABLED", 20, 50), "does not match its schema", ("DISABLED", 20)),
+    ] {
+        source(state, share, limit);
+        let said = at.run(run);
+        assert!(said.stderr.contains(hold) && (said.code == 0) == hold.is_empty(), "{said:#?}");
+        let cart = at.served()["flags"]["cart"].take();
+        assert_eq!(
+            (&cart["state"], &cart["targeting"]["fractional"][0][1]),
+            (&json!(served.0), &json!(served.1))
+        );
+    }
 }
 
 #[test]

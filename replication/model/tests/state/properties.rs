@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
-use meridian_model::command::{Amendment, Command, Mutation};
+use meridian_model::command::{Amendment, Command, Mutation, PendingChange};
 use meridian_model::mirror::MirrorChange;
 use meridian_model::row::RowKey;
 use meridian_model::state::{Applied, State};
@@ -157,7 +157,9 @@ proptest! {
             let pauses_again = resumes && command.facts.as_ref().is_some_and(|facts| facts.pauses_mirror);
             let paused_before = if pauses_again { 0 } else { paused(&state) };
             // A list of first tokens has a record only if it retires one.
-            let tick = matches!(command.mutation, Mutation::Tick | Mutation::ListFirstTokens { .. });
+            // The pass of a ramp has none either.
+            let is_pass = matches!(command.mutation, Mutation::Amend { amendment: Amendment::Pending(PendingChange::Pass { .. }), .. });
+            let tick = is_pass || matches!(command.mutation, Mutation::Tick | Mutation::ListFirstTokens { .. });
             let has_more = command.facts.as_ref().is_some_and(|facts| facts.cleared.is_some() || !facts.schemas.is_empty());
             let changes = state.apply(command).changes;
             let grown = state.directory().audit_head().sequence - before;

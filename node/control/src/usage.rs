@@ -40,11 +40,7 @@ struct Reader<'a> {
 
 /// Whether applications ask for this object by its name.
 pub(crate) fn is_flag(object: &Object) -> bool {
-    match object.of_type {
-        Type::Gate | Type::Config | Type::Layer | Type::Flag | Type::Feature => !is_group_of_users(object),
-        Type::Entry => object.enabled.is_some(),
-        _ => false,
-    }
+    object.of_type.is_evaluated() && object.enabled.is_some() && !is_group_of_users(object)
 }
 
 impl<'a> Evidence<'a> {

@@ -23,6 +23,7 @@ mod syntax;
 mod text;
 mod unleash;
 
+pub(crate) use self::dialect::Placed;
 use bytes::Bytes;
 use change::{Accepted, Content};
 use collector::Findings;

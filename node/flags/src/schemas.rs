@@ -13,12 +13,11 @@ use meridian_model::Shown;
 use serde_json::Value;
 
 pub use self::infer::{infer, is_worth_a_schema};
-use self::values::{Placed, values};
+pub use self::values::DOCUMENT;
+use self::values::values;
 use crate::findings::{Finding, rule};
+use crate::formats::Placed;
 use crate::objects::Index;
-
-/// The id of the schema of a whole document.
-pub const DOCUMENT: &str = "";
 
 /// More would not fit into a refusal.
 const MAX_FINDINGS: usize = 5;

@@ -117,7 +117,7 @@ fn use_behind_an_agent_and_an_edge_outlasts_restarts_and_the_record_of_a_node() 
     cluster.nodes[0].stop();
     assert_eq!(judged(&cluster, 1, "old")["why"], "node 1 has not sent its record");
     std::fs::remove_dir_all(cluster.nodes[0].data_dir.join("counters")).unwrap();
-    cluster.nodes[1..].iter_mut().for_each(|node| drop(node.stop()));
+    assert!(cluster.nodes[1..].iter_mut().all(|node| node.stop().success()));
     cluster.nodes.iter_mut().for_each(|node| node.start());
     cluster.nodes.iter().for_each(|node| node.wait_ready());
     until("the records are read", || judged(&cluster, 0, "old")["verdict"] == "not_seen");

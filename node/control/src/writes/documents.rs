@@ -11,7 +11,7 @@ use meridian_flags::objects::{Index, TooManyObjects};
 use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, Format, Release};
 use meridian_replication::platform::offload;
-use meridian_serve::adoption::{Gathered, UsageKeeper};
+use meridian_serve::adoption::Gathered;
 use meridian_serve::objects;
 use meridian_serve::render::cache;
 use parking_lot::Mutex;
@@ -82,13 +82,7 @@ impl<'a> Documents<'a> {
 
     /// `None` if this node cannot read the served documents.
     pub(super) async fn gather_usage(&self) -> Option<Gathered> {
-        let access = &self.shared.access;
-        let keeper = UsageKeeper {
-            handle: self.shared.handle.clone(),
-            objects: access.objects.clone(),
-            usage: access.adoption.usage.clone(),
-        };
-        keeper.gather(&self.write.at).await.ok()
+        self.shared.access.usage_keeper(&self.shared.handle).gather(&self.write.at).await.ok()
     }
 
     pub(super) async fn index(&self, document: &Document) -> Result<Indexed, WriteError> {

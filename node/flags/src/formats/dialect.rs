@@ -1,5 +1,7 @@
 //! All that the model knows about one format. Code outside of a format's module asks its [`Dialect`].
 
+use serde_json::Value;
+
 use super::Findings;
 use crate::json::{Members, Node};
 use crate::objects::structure::Structure;
@@ -31,10 +33,28 @@ pub(crate) struct Dialect {
     /// The keys that lead to the values that applications parse, with `*` for every member. Rules are left out, because
     /// their operands change type in ordinary edits.
     pub(super) typed_values: Option<&'static [&'static str]>,
+    /// The values of a flag that its schema is for.
+    pub(crate) values: fn(Value) -> Vec<Placed>,
     /// A text search that spares most publishes an index.
     pub(super) may_name_targets: fn(&str) -> bool,
     /// Reads and writes the model of rules. `None` if objects have no rules.
     pub(crate) rules: Option<&'static Grammar>,
+}
+
+pub(crate) struct Placed {
+    /// Continues a sentence, as in ` in the variant "large"`. Empty for the only value.
+    pub(crate) place: String,
+    pub(crate) value: Value,
+}
+
+impl Placed {
+    pub(crate) fn only(value: Value) -> Vec<Self> {
+        vec![Self { place: String::new(), value }]
+    }
+
+    pub(super) fn in_variant(name: &str, value: Value) -> Self {
+        Self { place: format!(" in the variant {name:?}"), value }
+    }
 }
 
 /// Tells a misspelt or misplaced top-level member from one that is the author's own.

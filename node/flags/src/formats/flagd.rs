@@ -12,6 +12,7 @@ mod portability;
 mod rules;
 mod stop;
 mod target;
+mod values;
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -59,6 +60,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     typed_values: Some(&["flags", "*", "variants"]),
+    values: values::of_flag,
     may_name_targets: |document| document.contains("flagSetId"),
     rules: Some(&rules::GRAMMAR),
 };

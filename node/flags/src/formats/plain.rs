@@ -40,6 +40,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     fails_while_off: |_, _| false,
     reports_missing_names: false,
     typed_values: Some(&[]),
+    values: super::dialect::Placed::only,
     may_name_targets: |_| false,
     rules: None,
 };

@@ -12,6 +12,7 @@ mod project;
 mod references;
 mod rules;
 mod stop;
+mod values;
 
 use meridian_model::document::Format;
 
@@ -58,6 +59,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     fails_while_off: |index, gate| objects::default_value(index, gate) == "false",
     reports_missing_names: true,
     typed_values: Some(&["*", "*", "defaultValue"]),
+    values: values::of_flag,
     may_name_targets: payload::may_name_targets,
     rules: Some(&rules::GRAMMAR),
 };

@@ -15,6 +15,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     empty: "",
     top_level: None,
     typed_values: None,
+    values: |_| Vec::new(),
     ..plain::DIALECT
 };
 

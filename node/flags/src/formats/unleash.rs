@@ -7,6 +7,7 @@ mod objects;
 mod rules;
 mod stop;
 pub(super) mod strategies;
+mod values;
 
 use std::borrow::Cow;
 use std::collections::BTreeMap;
@@ -52,6 +53,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     fails_while_off: |_, _| true,
     reports_missing_names: false,
     typed_values: None,
+    values: values::of_flag,
     may_name_targets: |document| document.contains("\"project\""),
     rules: Some(&rules::GRAMMAR),
 };

@@ -27,9 +27,9 @@ const MERGE_INTERVAL: Duration = Duration::from_secs(600);
 const MERGE_PAUSE: Duration = Duration::from_millis(100);
 
 pub struct UsageKeeper {
-    pub handle: Handle,
-    pub objects: Objects,
-    pub usage: Usage,
+    pub(crate) handle: Handle,
+    pub(crate) objects: Objects,
+    pub(crate) usage: Usage,
 }
 
 pub struct Gathered {

@@ -8,10 +8,10 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, KeyKind, Name, SdkKey, Version};
 use meridian_ratelimit::LimitError;
 use meridian_ratelimit::request::Purpose;
-use meridian_replication::Replica;
+use meridian_replication::{Handle, Replica};
 
 use crate::admission::{Admission, Entry, Verdict, sender};
-use crate::adoption::{AdoptionTracker, Subject};
+use crate::adoption::{AdoptionTracker, Subject, UsageKeeper};
 use crate::auth::{Auth, Holder, Reason};
 use crate::claimant::Claimant;
 use crate::events::{Events, Sender};
@@ -111,16 +111,24 @@ impl From<PayloadError> for AccessError {
 }
 
 impl Access {
-    /// Records the evaluation of one of flagd's flags, or with `None` that the reader has fetched all of them.
+    /// Records the evaluation of a flag, or with `None` that the reader has fetched all of them.
     #[inline]
-    pub(crate) fn record_use(&self, reader: &Reader, flag: Option<&str>) {
+    pub(crate) fn record_use(&self, reader: &Reader, flag: Option<(Type, &str)>) {
         let (names, key) = (&self.adoption.names, reader.holder.hash().id());
         // Anyone with a public key could otherwise keep a flag in use.
-        if names.is_news(key, flag) && self.sender_of(reader) == Sender::Server {
+        if names.is_news(key, flag.map(|(_, name)| name)) && self.sender_of(reader) == Sender::Server {
             let environment = reader.environment.to_string();
-            let Some(flag) = flag else { return names.note(&environment, Subject::ReadsAll(key)) };
-            names.note(&environment, Subject::Object(&Type::Flag.id(flag)));
+            let Some((of_type, name)) = flag else { return names.note(&environment, Subject::ReadsAll(key)) };
+            names.note(&environment, Subject::Object(&of_type.id(name)));
             names.note(&environment, Subject::Reports(key));
+        }
+    }
+
+    pub fn usage_keeper(&self, handle: &Handle) -> UsageKeeper {
+        UsageKeeper {
+            handle: handle.clone(),
+            objects: self.objects.clone(),
+            usage: self.adoption.usage.clone(),
         }
     }
 

@@ -7,7 +7,7 @@ use meridian_flags::objects::Index;
 use meridian_flags::rules;
 use meridian_model::{SdkKey, Version};
 use meridian_proto::admin_v2::{DescribeUseRequest, DescribeUseResponse, FlagUse, UseVerdict};
-use meridian_serve::adoption::{Gathered, UsageKeeper};
+use meridian_serve::adoption::Gathered;
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
@@ -29,11 +29,7 @@ pub(super) async fn describe_use(
     let at = lookup::environment_name(&request.project, &request.environment)?;
     let release = newest(caller, &at)?.ok_or_else(|| status::nothing_published(&at))?;
     let (access, view) = (caller.access(), caller.view()?);
-    let keeper = UsageKeeper {
-        handle: caller.handle().clone(),
-        objects: access.objects.clone(),
-        usage: access.adoption.usage.clone(),
-    };
+    let keeper = access.usage_keeper(caller.handle());
     let (index, gathered) = (index(caller, &release).await?, Box::pin(keeper.gather(&at)).await?);
     let keys: Vec<_> = view.directory.keys_of(&at).cloned().collect();
     let start_ms = meridian_serve::now_ms().saturating_sub(request.period_ms);

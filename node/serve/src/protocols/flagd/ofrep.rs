@@ -11,6 +11,7 @@ use axum::http::StatusCode;
 use axum::response::Response;
 use meridian_evaluation::flagd::{Engine, Failure, Flag, Resolution, User};
 use meridian_evaluation::{Context, Unreadable, read_context};
+use meridian_flags::objects::Type;
 use meridian_model::Format;
 use serde::{Deserialize, Serialize};
 use serde_json::json;
@@ -135,7 +136,7 @@ async fn one_flag(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let flag = engine.as_ref().and_then(|engine| engine.flag(&key));
     let is_quick = flag.is_none_or(Flag::is_quick);
     if flag.is_some() {
-        call.context.access.record_use(&reader, Some(&key));
+        call.context.access.record_use(&reader, Some((Type::Flag, &key)));
     }
     evaluation::respond(call, &reader, context, is_quick, move |context, budget| {
         let flag = engine.as_ref().and_then(|engine| engine.flag(&key)).ok_or_else(|| {

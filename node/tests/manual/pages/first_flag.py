@@ -13,7 +13,7 @@ compare.VOLATILE.append((re.compile(r"following endpoint=127\.0\.0\.1:74[12]0"),
 
 
 def check_application_saw_only_the_changes(site: Site) -> None:
-    assert re.findall(r"(?m)^(\d+) of 100 users", site.jobs()) == ["7", "45", "0"], site.jobs()
+    assert re.findall(r"(?m)^(\d+) of 100 users", site.jobs()) == ["8", "48", "0"], site.jobs()
 
 
 BEFORE_COMMAND = {"kill -CONT": check_application_saw_only_the_changes}

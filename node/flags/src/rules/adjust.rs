@@ -70,13 +70,8 @@ impl Adjustment {
                 named_users::take_out(grammar, &mut flag, &users, |gives| Some(gives) != denied.as_deref());
             }
             Self::RemoveDenied { users } => {
-                // A list of another type may give a value that is no longer the safe one.
-                let denied = (flag.value_type == ValueType::Boolean)
-                    .then(|| values.unlaunched(&mut flag))
-                    .transpose()?;
-                named_users::take_out(grammar, &mut flag, &users, |gives| {
-                    denied.as_ref().is_none_or(|it| it == gives)
-                });
+                let denied = values.unlaunched(&mut flag)?;
+                named_users::take_out(grammar, &mut flag, &users, |gives| gives == denied);
             }
             Self::Value { value, safe_value } => {
                 if let Some(typed) = safe_value {

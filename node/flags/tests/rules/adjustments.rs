@@ -144,6 +144,15 @@ fn a_new_rule_goes_before_those_that_would_hide_it() {
 }
 
 #[test]
+fn ending_a_denial_leaves_an_allowed_user_alone() {
+    let variants = json!([{"name": "value-1", "value": "100"}]);
+    let limit = json!({"value_type": "number", "variants": variants, "otherwise": "value-1"});
+    let allow = json!({"allow": {"users": ["u-1"], "value": {"text": "300"}}});
+    let allowed = adjust(&create(Format::Flagd, limit).unwrap(), allow);
+    assert_eq!(said(&adjust(&allowed, json!({"remove_denied": {"users": ["u-1"]}}))), said(&allowed));
+}
+
+#[test]
 fn a_segment_can_leave_users_out() {
     for format in FORMATS {
         let segment =

@@ -267,7 +267,7 @@ fn admin_routes_keep_texts_and_refuse_mistakes() {
         (&objects, r#"{"enabled": {"..": false}, "dry_run": true}"#, "dry_run"),
         (&objects, r#"{"enabled": {"..": true, "..": false}}"#, "twice"),
         (&objects, "enabled=false", "JSON"),
-        (&format!("{rollout}?action=advance&reason=x"), "", "abort or pause"),
+        (&format!("{rollout}?action=advance&reason=x"), "", "abort, pause or pass"),
         (&rollout, r#"{"action": "stop", "reason": "x"}"#, "action"),
         (&rollout, r#"{"action": "abort", "reason": " "}"#, "reason"),
     ] {

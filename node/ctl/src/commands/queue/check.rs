@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use clap::Args;
 use meridian_api::views::{QueuedChange, WaitsFor};
+use meridian_client::proto::admin::ListRolloutsRequest;
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{Edit, Objects, Options, PassRamp, Selection, WriteRequest};
@@ -14,6 +15,8 @@ use meridian_client::{Client, Error};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
+use crate::commands::rollout::goal::Goal;
+use crate::commands::rollout::judgement::Watch;
 use crate::commands::rollout::take_back::TakeBack;
 use crate::commands::{environments, write};
 use crate::error::{CommandError, Kind};
@@ -61,10 +64,19 @@ pub(crate) struct Checker<'a> {
     pub(crate) output: Output,
 }
 
-/// The last run for a ramp.
-pub(crate) struct Run {
+/// What the check remembers of one ramp.
+#[derive(Default)]
+pub(crate) struct Progress {
+    last_run: Option<Run>,
+    /// What keeps the percentage from arriving, such as an unreachable region.
+    obstacle: Option<String>,
+    /// Set while clients reject the newest version.
+    pub(crate) rejection: Option<CommandError>,
+}
+
+struct Run {
     ended: Instant,
-    /// The steps that were done when it began, and whether the bake time was over.
+    /// The steps that were done when it began, and whether the last one had baked and arrived.
     saw: (u32, bool),
     note: String,
 }
@@ -82,7 +94,7 @@ pub(super) async fn run(client: &Client, check: Check, output: Output) -> Result
 
 async fn check_all(checker: &Checker<'_>, check: &Check) -> Result<(), CommandError> {
     let at = checker.at;
-    let mut runs = HashMap::<u64, Option<Run>>::new();
+    let mut runs = HashMap::<u64, Progress>::new();
     let mut ramps = Vec::new();
     loop {
         match environments::details(checker.client, Some(at), |_| true).await {
@@ -116,11 +128,15 @@ impl Checker<'_> {
     pub(crate) async fn check_if_due(
         &self,
         change: &QueuedChange,
-        last: &mut Option<Run>,
+        progress: &mut Progress,
     ) -> Result<Option<String>, CommandError> {
-        // A paused ramp does not show whether it has baked, so its passes only keep its flag under watch.
-        let saw = (change.steps_done, matches!(change.waits_for, WaitsFor::Check | WaitsFor::Rollout));
         let (Some(id), Some(share)) = (change.ids.first(), change.share()) else { return Ok(None) };
+        // A paused ramp does not show whether it has baked, so its passes only keep its flag under watch.
+        let has_baked = matches!(change.waits_for, WaitsFor::Check | WaitsFor::Rollout);
+        let had_arrived = progress.last_run.as_ref().is_some_and(|run| run.saw == (change.steps_done, true));
+        let can_pass = has_baked && (share == 0.0 || had_arrived || self.has_arrived(progress).await);
+        let saw = (change.steps_done, can_pass);
+        let last = &mut progress.last_run;
         if last.as_ref().is_some_and(|run| run.saw == saw && run.ended.elapsed() < self.every) {
             return Ok(None);
         }
@@ -147,6 +163,28 @@ impl Checker<'_> {
         }
         *last = Some(Run { ended: Instant::now(), saw, note });
         Ok(None)
+    }
+
+    /// A check says nothing about a percentage that a region lacks, or that clients reject.
+    async fn has_arrived(&self, progress: &mut Progress) -> bool {
+        let (project, environment) = self.at.parts();
+        let look = async {
+            let mut listed = self
+                .client
+                .rollouts(ListRolloutsRequest { project, environment, ..Default::default() })
+                .await?;
+            let newest = listed.environments.pop().unwrap_or_default().newest_version;
+            Watch::new(self.at, newest, Goal::Done).look(self.client).await
+        };
+        let Ok(judged) = look.await else { return false };
+        let has_arrived = judged.is_final && judged.result.is_ok();
+        progress.rejection = if judged.is_final && judged.is_rejected { judged.result.err() } else { None };
+        let obstacle = progress.rejection.as_ref().map(|error| error.message.clone()).or(judged.obstacle);
+        if let Some(new) = obstacle.as_ref().filter(|it| Some(*it) != progress.obstacle.as_ref()) {
+            self.output.note(&clean(&format!("still waiting: {new}")));
+        }
+        progress.obstacle = obstacle;
+        has_arrived
     }
 
     pub(crate) async fn verdict(&self, id: &str, share: f64) -> Verdict {

@@ -111,6 +111,8 @@ pub(crate) struct Judgement {
     /// False while a longer wait can still change the result.
     #[serde(skip)]
     pub(crate) is_final: bool,
+    #[serde(skip)]
+    pub(crate) is_rejected: bool,
     /// What holds the wait, if that is unlikely to pass by itself.
     #[serde(skip)]
     pub(crate) obstacle: Option<String>,
@@ -207,6 +209,7 @@ impl Watch {
         Judgement {
             result,
             is_final: verdict == Verdict::Ended || (verdict != Verdict::Pending && !arrival.is_counting),
+            is_rejected: verdict == Verdict::Rejected,
             obstacle,
             longest_time,
             verdict: verdict_name(verdict),

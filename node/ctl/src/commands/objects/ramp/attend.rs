@@ -10,7 +10,7 @@ use super::start::Start;
 use super::{Flag, Ramp};
 use crate::commands::environments;
 use crate::commands::objects::change::with_hint;
-use crate::commands::queue::check::{Checker, LOOK_INTERVAL};
+use crate::commands::queue::check::{Checker, LOOK_INTERVAL, Progress};
 use crate::commands::queue::ticket::state_words;
 use crate::error::{CommandError, Kind};
 use crate::script::Verdict;
@@ -31,15 +31,19 @@ pub(super) async fn until_done(
         .zip(ramp.bake)
         .map(|(over, bake)| over + bake);
     let mut step_began = Instant::now();
-    let mut last_run = None;
+    let mut progress = Progress::default();
     tell(checker, &change);
     loop {
-        if let Some(why) = checker.check_if_due(&change, &mut last_run).await? {
+        if let Some(why) = checker.check_if_due(&change, &mut progress).await? {
             return Err(if change.share() == Some(0.0) {
                 CommandError::local(why)
             } else {
                 stopped(checker, flag, why)
             });
+        }
+        if let Some(rejection) = progress.rejection.take() {
+            give_up(checker, &change, "clients reject the newest version").await;
+            return Err(rejection.about("the percentage stays, without a check"));
         }
         sleep(LOOK_INTERVAL).await;
         match queue(checker).await.map(|queue| queue.into_iter().find(|it| it.ticket == change.ticket)) {
@@ -63,15 +67,19 @@ pub(super) async fn until_done(
         }
         if limit.is_some_and(|limit| step_began.elapsed() > limit) {
             let state = state_words(&change, now_ms());
-            // Without a majority the entry stays, and makes no step without a pass.
-            if let Err(error) = checker.remove(&change, "its command has waited too long".to_owned()).await {
-                output.warn(&format!("the ramp is still in the queue: {}", error.message));
-            }
+            give_up(checker, &change, "its command has waited too long").await;
             let share = change.share().unwrap_or_default();
             let message = format!("not in time: {} stays at {share} %, without a check", flag.id);
             return Err(CommandError::new(Kind::NotInTime, message)
                 .hint(format!("it still {state}; the same command continues from there")));
         }
+    }
+}
+
+/// Without a majority the entry stays, and makes no step without a pass.
+async fn give_up(checker: &Checker<'_>, change: &QueuedChange, why: &str) {
+    if let Err(error) = checker.remove(change, why.to_owned()).await {
+        checker.output.warn(&format!("the ramp is still in the queue: {}", error.message));
     }
 }
 

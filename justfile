@@ -109,7 +109,7 @@ terraform-readme BINARY=built:
 [group("generate"), private]
 console-screenshots BINARY=built DIRECTORY="target/console":
     node/tests/console/run.sh {{BINARY}} {{DIRECTORY}}
-    cp {{DIRECTORY}}/console.png {{DIRECTORY}}/flags.png {{DIRECTORY}}/flag-list.png docs/
+    cp {{DIRECTORY}}/console.png {{DIRECTORY}}/flags.png {{DIRECTORY}}/flag-list.png {{DIRECTORY}}/pending.png docs/
 
 # --- Test ---
 

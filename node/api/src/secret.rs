@@ -2,6 +2,7 @@
 
 use meridian_client::Secret;
 use meridian_proto::SIGN_IN_PREFIX;
+use meridian_proto::documents::Format;
 
 /// 32 characters of 62 hold 190 random bits.
 const CHARACTERS: usize = 32;
@@ -25,6 +26,13 @@ pub enum Kind {
     JoinToken,
     /// An operator token that a sign-in registers.
     SignIn,
+}
+
+impl Kind {
+    /// The kind of a public key. Only Statsig's SDKs mind its prefix, so an environment without a release gets theirs.
+    pub fn public(format: Option<Format>) -> Self {
+        if format.is_none_or(Format::has_client_keys) { Self::ClientKey } else { Self::PublicKey }
+    }
 }
 
 /// Generates a prefix and 32 random characters. Fails if the system has no source of randomness.

@@ -9,7 +9,7 @@ mod current;
 mod deletions;
 pub(crate) mod events;
 pub(crate) mod id_lists;
-mod objects;
+pub(crate) mod objects;
 mod operators;
 mod publish;
 pub(crate) mod publish_options;

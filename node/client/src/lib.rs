@@ -171,6 +171,7 @@ pub use admin::accept::Accept;
 pub use admin::backup::Backup;
 pub use admin::events::LiveEvents;
 pub use admin::id_lists::IdSet;
+pub use admin::objects::request_ids;
 pub use admin::publish_options::PublishOptions;
 pub use client::{Client, Counts, NodeHealth};
 pub use details::{DetailedError, with_details};

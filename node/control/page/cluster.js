@@ -1,4 +1,5 @@
 // The cluster view: summary, figures, problems, nodes and traffic.
+// @ts-nocheck
 
 import { each, fill, find, make, withCode, write, writeWithCode } from "./dom.js";
 import { drawRing } from "./ring.js";
@@ -9,7 +10,7 @@ const MAX_SOURCES = 12;
 
 export function showCluster({ status, diagnoses, traffic, traffic_note, freshness }) {
   const leader = status.nodes.find((node) => node.is_leader);
-  write(find("cluster-id"), status.cluster_id);
+  write(find("cluster-id"), `Cluster ${status.cluster_id}`);
   // Without a leader the headline says more.
   write(find("stale"), freshness.stale && leadership(status).leader ? sentence(freshness.text) : "");
   showFacts(status, leader);

@@ -1,4 +1,4 @@
-// The choice between light and dark, which both pages share.
+// The choice between light and dark.
 // @ts-nocheck
 
 import { find, mark } from "./dom.js";

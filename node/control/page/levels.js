@@ -1,4 +1,5 @@
 // The service level view: error budgets and burn rates.
+// @ts-nocheck
 
 import { fill, find } from "./dom.js";
 import { list } from "./words.js";

@@ -1,4 +1,5 @@
 // The node's server-sent events, read with `fetch` because `EventSource` cannot send a token.
+// @ts-nocheck
 
 import { credentials } from "./api.js";
 

@@ -1,6 +1,6 @@
 // Turns the Markdown that the manual uses into elements. No text becomes markup.
 
-import { h } from "./flags/html.js";
+import { h } from "./html.js";
 
 const FENCE = "```";
 const HEADING = /^(#+) (.*)/;

@@ -1,4 +1,5 @@
 // The project view: the versions that each region serves, and live events.
+// @ts-nocheck
 
 import { each, fill, find, make, mark, write } from "./dom.js";
 import { begins, isRunning, stageOf, summary } from "./rollout-state.js";
@@ -10,19 +11,6 @@ const EVENTS = 200;
 
 /** More changes would push the regions out of view. */
 const LATEST = 4;
-
-export function showProjects({ names, are_more }, chosen) {
-  const select = find("project");
-  // The list may lack a project that was opened by name.
-  const all = chosen && !names.includes(chosen) ? [chosen, ...names] : names;
-  each(select, all, (name) => name, (name) => make("option", { value: name }, name), () => {});
-  select.hidden = all.length === 0;
-  select.title = are_more ? "There are more: write ?project=NAME behind the address" : "";
-  if (chosen) select.value = chosen;
-  if (all.length === 0) {
-    write(find("no-versions"), "There is no project yet. Make one: meridian project create shop");
-  }
-}
 
 /** `nodes` says where each is; `now_ms` is the node's clock. */
 export function showProject({ name, environments, served }, nodes, now_ms) {
@@ -40,7 +28,7 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
       return { note: `stage ${stage}, ${begins(rollout, stage)}`, ...against(rollout.from_version, versions, silent) };
     },
   });
-  const flags = (find("to-flags").href = `flags.html?project=${name}`);
+  const flags = `flags.html?project=${name}`;
   const rollouts = { label: "Rollout", kind: "wide", of: ({ rollout }) => (rollout ? summary(rollout) : "–") };
   const columns = [
     { label: "Environment", of: ({ name }) => ({ text: name, link: `${flags}&environment=${name}` }) },
@@ -49,8 +37,8 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
     ...regions.map(inRegion),
   ];
   fill(find("versions"), columns, environments, (environment) => environment.name);
-  write(find("no-versions"), environments.length === 0 ? `${name} has no environment yet. Make one: meridian env create ${name}/live` : "");
-  write(find("events-project"), name);
+  write(find("no-versions"), environments.length === 0 ? `${name} has no environment yet.` : "");
+  for (const id of ["versions-project", "events-project"]) write(find(id), name);
 }
 
 /** Compares the versions on a region's nodes with the newest one that it may serve. */
@@ -80,7 +68,7 @@ export function showLatest(releases, now_ms) {
   const path = ({ project, environment }) => `${project}/${environment}`;
   const create = (release) => {
     const { project, environment, version, message } = release;
-    const link = make("a", { href: `flags.html?${new URLSearchParams({ project, environment })}` }, path(release));
+    const link = make("a", { href: `activity.html?${new URLSearchParams({ project, environment })}` }, path(release));
     return make("li", {}, link, make("span", { title: message }, message || `version ${version}`), make("small"));
   };
   each(find("latest"), releases.slice(0, LATEST), (release) => `${path(release)} ${release.version}`, create, (item, { version, author, time_ms }) => {

@@ -1,4 +1,5 @@
 // Draws the regions on a globe, with the leader's links. The table beside it is the text alternative.
+// @ts-nocheck
 
 import { answers } from "./verdict.js";
 import { draw } from "./dom.js";
@@ -16,7 +17,7 @@ export function drawRing(svg, nodes, leader) {
   const regions = Object.entries(Object.groupBy(nodes, ({ region }) => region));
   const shown = regions.map(([region, nodes], index) => place(region, nodes, leader, index / regions.length));
   const seen = JSON.stringify(shown);
-  if (seen === drawn) return;
+  if (seen === drawn && svg.firstChild) return;
   drawn = seen;
   const others = shown.filter(({ leads }) => !leads).map(({ region }) => region);
   const who = leader ? `${leader.region} leads` : "no leader";

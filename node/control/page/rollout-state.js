@@ -1,8 +1,8 @@
-// Where a rollout is, in the words that both pages use. Nothing here needs a browser.
+// Where a rollout is, in the words that all places use. Nothing here needs a browser.
 
 import { duration, list, person, sentence } from "./words.js";
 
-/** @import {Rollout, Stage} from "./flags/types.js" */
+/** @import {Rollout, Stage} from "./types.js" */
 
 /** @type {(rollout: Rollout | null) => boolean} */
 export const isRunning = (rollout) => rollout?.state === "baking" || rollout?.state === "paused";

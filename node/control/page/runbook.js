@@ -2,7 +2,7 @@
 
 import "./colours.js";
 import { find } from "./dom.js";
-import { failure, h } from "./flags/html.js";
+import { failure, h } from "./html.js";
 import { render } from "./markdown.js";
 
 const name = new URLSearchParams(location.search).get("page") || "troubleshooting.md";

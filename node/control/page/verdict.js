@@ -3,10 +3,10 @@
 import { list, several } from "./words.js";
 
 /**
- * @import {Freshness, Rollout} from "./flags/types.js"
+ * @import {Freshness, Rollout} from "./types.js"
  * @typedef {{id: number, region: string, role: string, is_leader: boolean, healthy: boolean, service: string | null}} Member
  * @typedef {{subject: string, severity: string, seen: string}} Diagnosis
- * @typedef {{status: {nodes: Member[]}, diagnoses: Diagnosis[], freshness: Freshness}} Cluster
+ * @typedef {{status: {nodes: Member[], answered_by: number}, now_ms: number, diagnoses: Diagnosis[], freshness: Freshness}} Cluster
  */
 
 /** Nodes, as a diagnosis names them: `node 2, 3`. */

@@ -49,7 +49,7 @@ pub(crate) mod sign_in;
 mod targets;
 mod throttle;
 pub(crate) mod traffic;
-mod v2;
+pub(crate) mod v2;
 mod write_headers;
 mod writes;
 

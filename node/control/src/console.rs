@@ -13,6 +13,7 @@ use meridian_model::{Name, Role};
 use meridian_proto::admin::{ClusterStatusRequest, TailEventsRequest};
 use meridian_proto::reason;
 use meridian_serve::auth;
+use meridian_serve::config::Listen;
 use meridian_serve::grpc::operators_only;
 use meridian_serve::shares::{Place, Places, Shares};
 use meridian_serve::tls::settings::Settings;
@@ -31,6 +32,7 @@ use crate::rollout::Survey;
 
 mod forward;
 mod messages;
+mod rights;
 mod session;
 pub(crate) mod sign_in;
 
@@ -60,6 +62,7 @@ struct Inner {
     pages: Places,
     sessions: Shares<session::Account>,
     tls: Settings,
+    listen: Listen,
     /// The last poll of the cluster, shared by all pages. Locked during a poll.
     cluster: Mutex<Option<Arc<Cluster>>>,
     stopping: CancellationToken,
@@ -73,7 +76,7 @@ struct Cluster {
 
 #[derive(Clone, Debug, PartialEq)]
 pub struct Message {
-    /// `cluster`, `projects`, `overview`, `project` or `events`.
+    /// `cluster`, `overview`, `project` or `events`.
     pub topic: &'static str,
     /// Has the form of `--output json` where a matching command exists.
     pub data: Value,
@@ -111,12 +114,13 @@ impl ChangeMarker {
 }
 
 impl Console {
-    pub fn new(admin: Admin, tls: Settings, stopping: CancellationToken) -> Self {
+    pub fn new(admin: Admin, tls: Settings, listen: Listen, stopping: CancellationToken) -> Self {
         Self(Arc::new(Inner {
             admin,
             pages: Places::new(MAX_PAGES),
             sessions: Shares::default(),
             tls,
+            listen,
             cluster: Mutex::default(),
             stopping,
         }))
@@ -221,16 +225,15 @@ impl Page {
         // Reuses the result of another page that polled just now.
         let cluster = self.console.poll(&self.caller, interval / 2);
         let (cluster, overview, in_project) =
-            tokio::join!(cluster, messages::overview_json(&self.caller,), in_project);
+            tokio::join!(cluster, messages::overview_json(&self.caller), in_project);
         let mut messages = vec![
             Message { topic: "cluster", data: messages::cluster_json(&self.caller, &cluster) },
-            Message { topic: "projects", data: messages::projects_json(&self.caller) },
             Message { topic: "overview", data: overview },
         ];
         if let (Some((name, _)), Some((environments, poll))) = (&self.project, in_project) {
             messages.push(Message {
                 topic: "project",
-                data: messages::project_json(&self.caller, name, environments, poll.served),
+                data: messages::project_json(name, environments, poll.served),
             });
             messages.extend(messages::events(poll.message));
         }

@@ -60,25 +60,26 @@ impl Schema {
 
     /// Passes what `old` has too, so that a failure from before a rollback blocks no other change.
     pub fn check(&self, id: &str, old: Option<&Index>, new: &Index) -> Vec<Finding> {
-        let of_value = |Placed { place, value }: &Placed| {
-            self.failures(value).into_iter().map(|failure| (place.clone(), failure)).collect::<Vec<_>>()
-        };
         let mut failing = values(new, id);
         failing.retain(|it| !self.failures(&it.value).is_empty());
         let before = old.filter(|_old| !failing.is_empty()).map(|old| values(old, id)).unwrap_or_default();
         let texts: HashSet<_> = before.iter().map(|it| it.value.to_string()).collect();
         let changed = failing.iter().filter(|it| !texts.contains(&it.value.to_string()));
-        let mut found: Vec<_> = changed.flat_map(of_value).collect();
+        let mut found: Vec<_> = changed
+            .flat_map(|it| self.failures(&it.value).into_iter().map(move |failure| (it, failure)))
+            .collect();
         // Any write changes the whole document, so there each failure counts by itself.
         if id == DOCUMENT {
             let known: HashSet<_> = before.iter().flat_map(|it| self.failures(&it.value)).collect();
             found.retain(|(_, failure)| !known.contains(failure));
         }
-        let finding = |(value, Failure { place, expected, .. }): (String, Failure)| {
-            let at = if place.is_empty() { place } else { format!(" at {place}") };
-            let text = format!("{} does not match its schema{value}{at}: {expected}", subject(id));
-            Finding::error(rule::SCHEMA_MISMATCH, shortened(&text))
-        };
+        let finding =
+            |(Placed { place: value, field, .. }, Failure { place, expected, .. }): (&Placed, Failure)| {
+                let at = if place.is_empty() { place } else { format!(" at {place}") };
+                let text = format!("{} does not match its schema{value}{at}: {expected}", subject(id));
+                let finding = Finding::error(rule::SCHEMA_MISMATCH, shortened(&text));
+                if field.is_empty() { finding } else { finding.at(format!("{id}#{field}")) }
+            };
         found.into_iter().take(MAX_FINDINGS).map(finding).collect()
     }
 

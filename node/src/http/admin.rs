@@ -99,14 +99,14 @@ pub(crate) fn routes() -> Router<Node> {
             get(|State(node): State<Node>, headers: HeaderMap| async move { page(&node, &headers) }),
         )
         .route("/slo", get(levels))
-        .route("/runbooks/{page}", get(runbooks::page))
+        .merge(runbooks::routes())
         .fallback(|| async { (StatusCode::NOT_FOUND, INDEX) })
 }
 
 /// The routes of `listen.console`. Each of them needs a token, or tells nothing about the cluster but its issuers and health.
 pub(crate) fn console_alone(source: console::Source, health: Health) -> Router {
     let router = console::routes().route("/", get(|| async { console::to_console() }));
-    let router = router.route("/runbooks/{page}", get(runbooks::page)).with_state(source);
+    let router = router.merge(runbooks::routes()).with_state(source);
     router.merge(health::routes().with_state(health))
 }
 

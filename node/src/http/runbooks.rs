@@ -2,10 +2,12 @@
 
 use std::path::PathBuf;
 
+use axum::Router;
 use axum::extract::Path;
 use axum::http::header::{ACCEPT, VARY};
 use axum::http::{HeaderMap, StatusCode};
 use axum::response::{IntoResponse, Redirect, Response};
+use axum::routing::get;
 
 /// A page of the manual.
 #[derive(Debug)]
@@ -27,8 +29,13 @@ pub fn find(path: &str) -> Option<&'static Page> {
     PAGES.iter().find(|page| name.eq_ignore_ascii_case(page.name))
 }
 
+pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
+    let first_page = || async { Redirect::to("troubleshooting.md") };
+    Router::new().route("/runbooks/", get(first_page)).route("/runbooks/{page}", get(page))
+}
+
 /// Sends a browser to the console's page, which renders the Markdown that other clients get.
-pub(super) async fn page(Path(page): Path<String>, headers: HeaderMap) -> Response {
+async fn page(Path(page): Path<String>, headers: HeaderMap) -> Response {
     let Some(Page { name, text, .. }) = find(&page) else {
         let text = "this page does not exist: `meridian help topics` lists the pages\n";
         return (StatusCode::NOT_FOUND, text).into_response();

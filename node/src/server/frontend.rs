@@ -262,7 +262,7 @@ impl Frontend {
             stopping: stopping.clone(),
         };
         if let Some(admin) = admin.clone() {
-            console.open(Console::new(admin, config.into(), stopping.clone()));
+            console.open(Console::new(admin, config.into(), config.listen, stopping.clone()));
         }
         let (ip_filter, tls) = (&config.network.grpc, self.tls.grpc());
         let options = self.options(config, "grpc", grpc::PROTOCOL, ip_filter, self.places.clone(), tls);

@@ -53,7 +53,11 @@ export async function start(binary, executablePath, screenshots, { hasElections 
       // Some steps cause refused requests and lost nodes on purpose.
       if (message.type() === "error" && !message.text().startsWith("Failed to load resource")) complaints.push(message.text());
     });
-    if (token) await page.addInitScript((token) => sessionStorage.length === 0 && sessionStorage.setItem("operator-token", token), token);
+    const paste = (token) => {
+      if (!localStorage.pasted) sessionStorage.setItem("operator-token", token);
+      localStorage.pasted = "once";
+    };
+    if (token) await page.addInitScript(paste, token);
     if (process.env.FILES_FROM_DISK) await page.route(/\/console\/($|\?|.*\.(html|css|js|svg))/, fromDisk);
     return toolsOf(page);
   }
@@ -72,6 +76,12 @@ export async function start(binary, executablePath, screenshots, { hasElections 
       open(path, parameters, region = Object.keys(cluster.admin)[0]) {
         const [project, environment] = path.split("/");
         return page.goto(`http://${cluster.admin[region]}/console/flags.html?${new URLSearchParams({ project, environment, ...parameters })}`);
+      },
+      /** Opens an address below `/console/`. */
+      visit: (address, region = Object.keys(cluster.admin)[0]) => page.goto(`http://${cluster.admin[region]}/console/${address}`),
+      async signIn(token) {
+        await page.getByLabel("Operator token").fill(token);
+        await page.keyboard.press("Enter");
       },
       /** Ends the open review. */
       async publish(result, reason = "a test") {
@@ -101,7 +111,14 @@ export async function start(binary, executablePath, screenshots, { hasElections 
     complaints,
     newTab,
     step: (text) => console.log(`== ${text}`),
-    tokenOf: async (name, project, role = "publisher") => (await meridian("operator", "create", name, "--role", role, "--project", project)).trim(),
+    tokenOf: async (name, project, role = "publisher", ...flags) =>
+      (await meridian("operator", "create", name, "--role", role, "--project", project, ...flags)).trim(),
+    /** Posts a change of objects, as a colleague's page does. */
+    async post(environment, change, token = cluster.operator_token) {
+      const request = { method: "POST", headers: { authorization: `Bearer ${token}` }, body: JSON.stringify(change) };
+      const response = await fetch(`http://${Object.values(cluster.admin)[0]}/objects/${environment}`, request);
+      if (!response.ok) throw new Error(await response.text());
+    },
     async put(environment, format, document, ...flags) {
       const child = run(binary, ["publish", environment, "-", "--format", format, ...flags], { env });
       child.child.stdin.end(document);
@@ -118,6 +135,6 @@ export async function start(binary, executablePath, screenshots, { hasElections 
 }
 
 function fromDisk(route) {
-  const name = new URL(route.request().url()).pathname.replace(/^\/console\/(files\/\w+\/)?/, "") || "console.html";
+  const name = new URL(route.request().url()).pathname.replace(/^\/console\/(files\/\w+\/)?/, "").replace(/^((flags|pending|activity|settings)\.html)?$/, "console.html");
   return route.fulfill({ path: fileURLToPath(new URL(`../../control/page/${name}`, import.meta.url)) });
 }

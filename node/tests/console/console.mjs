@@ -5,14 +5,21 @@ import { execFile } from "node:child_process";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
+import { testActivity } from "./activity.mjs";
 import { axeFindsNothing } from "./accessibility.mjs";
 import { start } from "./browser.mjs";
+import { testColleagues } from "./colleagues.mjs";
 import { testTrouble } from "./flags-trouble.mjs";
 import { testFlags, testText } from "./flags.mjs";
 import { testIncident } from "./incident.mjs";
+import { testLarge } from "./large.mjs";
+import { testPending } from "./pending.mjs";
+import { testRegions } from "./regions.mjs";
 import { testRollouts } from "./rollouts.mjs";
 import { testRunbooks } from "./runbooks.mjs";
 import { takeScreenshots } from "./screenshots.mjs";
+import { testSessions } from "./sessions.mjs";
+import { testSettings } from "./settings.mjs";
 
 const [binary, executablePath, screenshots] = process.argv.slice(2);
 const run = promisify(execFile);
@@ -59,7 +66,7 @@ async function testFrontPage() {
     return cells.length === 3 && [...cells].every((cell) => cell.textContent === "2");
   });
   await timed(Date.now(), "version 2 in three regions", served);
-  await row("Versions served of", "production").getByText("<b>once</b> & for all").waitFor();
+  await row("Versions served", "production").getByText("<b>once</b> & for all").waitFor();
   await page.getByRole("listitem").filter({ hasText: "publish in production: version 2" }).waitFor();
 
   step("what an SDK sends is there");
@@ -81,7 +88,7 @@ async function testFrontPage() {
   await inspect("front");
 
   step("the keyboard reaches everything");
-  const focused = () => page.evaluate(() => document.activeElement.id || document.activeElement.textContent);
+  const focused = () => page.evaluate(() => document.activeElement.id || document.activeElement.ariaLabel || document.activeElement.textContent.trim());
   const reached = [];
   for (let presses = 0; presses < 30 && reached.at(-1) !== "colours"; presses += 1) {
     await page.keyboard.press("Tab");
@@ -89,8 +96,8 @@ async function testFrontPage() {
     // A busy machine causes problems, which link to their runbooks.
     if (name !== "Runbook") reached.push(name);
   }
-  assert.deepEqual(reached, ["Skip to the cluster", "to-flags", "pause", "warnings-count", "demo/production", "project", "production", "events", "colours"]);
-  await page.getByRole("link", { name: "Skip to the cluster" }).focus();
+  assert.deepEqual(reached, ["skip", "Project", "Flags", "Pending", "Activity", "Settings", "Cluster", "sign", "pause", "warnings-count", "demo/production", "production", "events", "colours"]);
+  await page.getByRole("link", { name: "Skip to the content" }).focus();
   await page.keyboard.press("Enter");
   assert.equal(await focused(), "main");
   await page.locator("#warnings-count").press("Enter");
@@ -106,11 +113,11 @@ async function testFrontPage() {
   await page.reload();
 
   step("another project can be chosen, and the address says which");
-  await page.getByRole("combobox", { name: "Versions served of" }).selectOption("till");
-  await row("Versions served of", "prices").getByText("2 aborted in stage 3 of 3").waitFor();
+  await page.getByRole("combobox", { name: "Project" }).selectOption("till");
+  await row("Versions served", "prices").getByText("2 aborted in stage 3 of 3").waitFor();
   assert.equal(new URL(page.url()).search, "?project=till");
   await page.goBack();
-  await row("Versions served of", "production").waitFor();
+  await row("Versions served", "production").waitFor();
 
   step("a wrong token is refused, and the right one is not");
   await page.evaluate(() => sessionStorage.setItem("operator-token", "operator-of-nobody"));
@@ -166,7 +173,7 @@ async function testOutage() {
   await newcomer.page.close();
   const flags = await tools.newTab(cluster.operator_token);
   await flags.open("demo/production", { id: "gate/checkout" }, follower.region);
-  await flags.page.locator("#doubt").waitFor();
+  await flags.page.locator("[data-source=node]").waitFor();
   await flags.sees("stands still in stage 1 of 2");
   await flags.press("Stop for everybody");
   await flags.page.locator("dialog .doubt:not(:empty)").waitFor();
@@ -192,7 +199,7 @@ async function testOutage() {
   await flags.sees("The node does not answer. What you see is from");
 }
 
-/** The environment variable PARTS chooses among them, as in `PARTS=flags,trouble`. `outage` runs only when chosen. */
+/** The environment variable PARTS chooses among them, as in `PARTS=flags,trouble`. `outage` and `settings` run only when chosen, because each needs its own cluster. */
 const PARTS = {
   front: testFrontPage,
   screenshots: () => screenshots && takeScreenshots({ ...tools, publish, directory: screenshots }),
@@ -201,11 +208,18 @@ const PARTS = {
   trouble: () => testTrouble(tools),
   incident: () => testIncident(tools),
   runbooks: () => testRunbooks(tools),
+  sessions: () => testSessions(tools),
+  colleagues: () => testColleagues(tools),
+  pending: () => testPending(tools),
+  activity: () => testActivity(tools),
+  large: () => testLarge(tools),
+  regions: () => testRegions(tools),
   outage: testOutage,
+  settings: () => testSettings(tools),
 };
 
 async function testParts() {
-  for (const name of chosen ?? Object.keys(PARTS).filter((name) => name !== "outage")) await PARTS[name]();
+  for (const name of chosen ?? Object.keys(PARTS).filter((name) => !["outage", "settings"].includes(name))) await PARTS[name]();
   assert.deepEqual(complaints, [], "errors in the page");
   console.log("OK: the console in a browser");
 }

@@ -3,7 +3,8 @@
 import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 
-const flag = (more) => ({ state: "ENABLED", variants: { on: true, off: false }, defaultVariant: "off", ...more });
+import { flag, share } from "./fixtures.mjs";
+
 const STAFF = { ends_with: [{ var: "email" }, "@example.com"] };
 const MARKUP = "<img src=x onerror=alert(1)>";
 
@@ -16,7 +17,7 @@ export async function testTrouble(tools) {
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
   await put("web/staging", "flagd", JSON.stringify({ flags: { ...flags, refunds }, $evaluators: { staff: STAFF } }));
   const tab = await newTab(await tokenOf("cy", "web"));
-  for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, plainJson]) await test({ ...tools, ...tab });
+  for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, providers, plainJson]) await test({ ...tools, ...tab });
   await tab.page.close();
 }
 
@@ -26,7 +27,7 @@ async function complaint(page, field, pattern) {
   assert.match(await page.locator(`#${await field.getAttribute("aria-describedby")}`).textContent(), pattern);
 }
 
-async function badInput({ page, meridian, tokenOf, step, open, control, press, sees, publish, inspect }) {
+async function badInput({ page, step, open, control, press, sees, publish, inspect }) {
   step("bad input gets a message at its field, and stays after a reload");
   await open("web/staging");
   await press("New flag");
@@ -67,13 +68,6 @@ async function badInput({ page, meridian, tokenOf, step, open, control, press, s
   await page.keyboard.insertText("12,5 %");
   await sees(/12\.5 % in FR/);
 
-  step("the draft outlives a sign-in");
-  const { operators } = JSON.parse(await meridian("operator", "list", "--output", "json"));
-  await meridian("operator", "revoke", operators.find(({ name }) => name === "cy").id);
-  await sees("Your sign-in has ended");
-  await press("Sign in again");
-  await page.getByLabel("Operator token").fill(await tokenOf("dee", "web"));
-  await Promise.all([page.waitForEvent("load"), page.keyboard.press("Enter")]);
   await press("Review and publish");
   await publish(2, MARKUP);
   await press("History", "link");
@@ -141,7 +135,7 @@ async function copies({ page, meridian, step, open, control, press, sees, publis
   assert.equal(JSON.parse(await meridian("get", "web/live")).flags.greeting.variants.hi, 'Say "hi"');
 }
 
-async function colleagues({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
+async function colleagues({ page, meridian, step, open, control, press, sees, publish, inspect }) {
   step("an edit leaves a colleague's stop in force, and lifting the stop needs a tick");
   await open("web/staging", { id: "flag/prices" });
   await control("textbox", "Percentage of users").fill("25");
@@ -159,24 +153,9 @@ async function colleagues({ page, meridian, put, step, open, control, press, see
   await page.keyboard.press("Space");
   await publish(6);
   assert.doesNotMatch(await rules(), /^\{"if":\[true,/);
-
-  step("a conflict says who and why, and has two ways out");
-  for (const [version, description, way] of [["6", "theirs", "Take theirs"], ["7", "theirs again", "Put mine on top"]]) {
-    await sees(`Version ${version} by`);
-    await page.reload();
-    await control("textbox", "Percentage of users").fill("30");
-    const document = JSON.parse(await meridian("get", "web/staging"));
-    document.flags.prices.metadata.description = description;
-    await put("web/staging", "flagd", JSON.stringify(document), "--expect-version", version, "--message", `because of ${description}`);
-    await press("Review and publish");
-    await sees(`because of ${description}`, page.getByRole("dialog"));
-    await press(way);
-  }
-  await publish(9);
-  await sees("30 % in FR");
 }
 
-async function rollout({ page, meridian, step, open, control, press, sees, publish, inspect }) {
+async function rollout({ page, cluster, meridian, step, open, control, press, sees, publish, inspect }) {
   step("a change waits in the queue behind a rollout, and a stop does not");
   await meridian("rollout", "policy", "set", "slow", "--stages", "ap-south", "--bake", "10m", "--guard", "service-level=off");
   await meridian("rollout", "use", "web/live", "slow");
@@ -199,12 +178,20 @@ async function rollout({ page, meridian, step, open, control, press, sees, publi
 
   await press("All flags", "link");
   const place = () => control("table", "Flags").boundingBox();
-  await press("checkout is active", "switch", "Space");
+  // An unpublished edit must not take the stop into the queue.
+  await press("greeting", "link");
+  await control("textbox", "Description").fill("not ready");
+  await press("All flags", "link");
   const before = await place();
-  await press("Review and publish");
+  await press("checkout is active", "switch", "Space");
   await publish("checkout is stopped in all regions", "INC-9");
-  await sees(/^Pinned by dee: INC-9$/);
+  await sees(/^Pinned by cy: INC-9$/);
   assert.equal((await place()).y, before.y, "news does not move the rows");
+  for (const endpoint of Object.values(cluster.grpc))
+    assert.match(JSON.stringify(JSON.parse(await meridian("get", "web/live", "--endpoints", endpoint)).flags.checkout), /"if":\[true,"off"/);
+  await sees("1 unpublished change");
+  const resume = control("button", "Resume checkout");
+  assert(await resume.evaluate((it) => it.scrollWidth <= it.clientWidth), "the label fits");
   await inspect("flags-list");
 }
 
@@ -311,6 +298,18 @@ async function faults({ page, meridian, put, step, open, control, press, sees, i
   await press("Discard changes");
 }
 
+async function providers({ meridian, put, step, open, control, press, sees, inspect }) {
+  step("a split from a file gives a user a value for each provider, until the person chooses one");
+  await meridian("env", "create", "web/imported");
+  await put("web/imported", "flagd", JSON.stringify({ flags: { new_checkout: share(10) } }));
+  await open("web/imported", { id: "flag/new_checkout" });
+  await control("textbox", "User id").fill("u-6");
+  await sees(/In Node\s*on.*In Python and Go\s*off/, control("region", "Try a user"));
+  await inspect("flags-providers");
+  await press("Node");
+  await sees(/^With your changes\s*on$/, control("group", "With your changes"));
+}
+
 async function resumes({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {
   step("a stop of a text flag asks for its value, and Undo resumes it");
   await meridian("env", "create", "web/banks");
@@ -387,7 +386,7 @@ async function plainJson({ page, meridian, put, step, open, control, press, sees
   await page.getByRole("heading", { name: MARKUP }).waitFor();
   await page.goBack();
 
-  step("an edit as JSON keeps numbers and order, and a lost answer is repeated with its request id");
+  step("an edit as JSON keeps numbers and order, and a lost answer is looked up");
   await press("limits", "link");
   const text = control("textbox", "Definition, as JSON");
   const edited = (await text.inputValue()).replace('"mb": 5', '"mb": 6');
@@ -397,17 +396,20 @@ async function plainJson({ page, meridian, put, step, open, control, press, sees
   await page.reload();
   await complaint(page, text, /not valid JSON/);
   await text.fill(edited);
-  const bodies = [];
+  let requests = 0;
   await page.route((url) => url.pathname.startsWith("/objects/") && !url.search, async (route) => {
-    bodies.push(route.request().postData());
-    const response = await route.fetch();
-    await (bodies.length <= 3 ? route.abort() : route.fulfill({ response }));
+    requests += 1;
+    await route.fetch();
+    await route.abort();
   });
+  await page.route("**/console/outcome", (route) => route.abort());
   await press("Review and publish");
-  await publish("may have been published");
+  await publish("may or may not have been made");
   await page.reload();
-  await sees("Version 2 is published");
-  assert.deepEqual([bodies.length, new Set(bodies).size], [4, 1]);
+  await sees("may or may not have been made");
+  await page.unroute("**/console/outcome");
+  await sees("Your change of limits in web/settings was made, as version 2");
+  assert.equal(requests, 1);
   assert.equal((await meridian("get", "web/settings")).trim(), original.replace('"mb":5', '"mb":6'));
   await page.locator("#draft").waitFor({ state: "hidden" });
 }

@@ -6,9 +6,6 @@ import { sdkOf } from "./sdks.mjs";
 
 const USERS = Array.from({ length: 400 }, (_, index) => ({ id: `u-${index}`, country: index < 300 ? "DE" : "US" }));
 
-/** Among the first 10 % of `new_checkout` only for flagd's provider for Node. */
-const DISPUTED_USER = "u-6";
-
 /** Reaches each control with the Tab key alone. */
 function keyboardOf(page) {
   async function reach(control) {
@@ -90,19 +87,8 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
     for (const index of [given.indexOf(false), given.indexOf(true), 300]) {
       await type("Country", USERS[index].country === "DE" ? "Germany" : "US", "combobox", trial);
       await type("User id", USERS[index].id, "textbox", trial);
-      await tab.sees(given[index] ? /^on$/ : /^off$/, tab.control("group", "Published").locator(".row", { hasText: /^(Published|In Node)/ }));
+      await tab.sees(given[index] ? /^on$/ : /^off$/, tab.control("group", "Published").locator(".row", { hasText: /^Published/ }));
     }
-  }
-  /** Staging chooses flagd's provider for Node. Production leaves that open. */
-  async function chooseProvider() {
-    const trial = tab.control("region", "Try a user");
-    const result = tab.control("group", "With your changes");
-    await type("Country", "DE", "combobox", trial);
-    await type("User id", DISPUTED_USER, "textbox", trial);
-    await tab.sees(/In Node\s*on.*In Python and Go\s*off/, trial);
-    await tab.inspect("flags-providers");
-    await use("Node");
-    await tab.sees(/^With your changes\s*on$/, result);
   }
 
   step(`${format}: a new flag reaches no user`);
@@ -126,7 +112,6 @@ async function tasks({ cluster, meridian, newTab, step, tokenOf }, format, isByK
   await tab.sees("10 % in DE", tab.page.locator(".effect .after"));
   await tab.control("group", "With your changes").waitFor();
   await inspect("flags-rules");
-  if (format === "flagd") await chooseProvider();
   await use("Review and publish");
   await tab.sees("10 % in DE", tab.page.locator(".before-after"));
   await inspect("flags-review");

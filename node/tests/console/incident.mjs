@@ -55,7 +55,7 @@ async function views({ page, step, open, sees }) {
   }
 }
 
-async function queue({ meridian, step, open, control, press, sees, publish, inspect }) {
+async function queue({ page, meridian, step, open, control, press, sees, publish, inspect }) {
   step("a queued change shows before and after, and is withdrawn for a correction");
   await open("bank/live", { id: "flag/banner" });
   const review = async (share) => {
@@ -70,13 +70,15 @@ async function queue({ meridian, step, open, control, press, sees, publish, insp
   await review("7");
   await sees("A flag can have one queued change");
   await press("Withdraw");
+  await page.getByRole("dialog", { name: /^Withdraw change/ }).waitFor();
+  await page.keyboard.press("Enter");
   await publish("Queued.");
   await sees(/After\s*7 %/, queued);
   assert.equal(JSON.parse(await meridian("queue", "list", "bank/live", "--output", "json")).queue.length, 1);
 }
 
 async function hold({ page, step, open, control, press, sees, inspect }) {
-  step("both pages and the tab's title show a hold, with its reason once and without commands");
+  step("both places and the tab's title show a hold, with its reason once and without commands");
   async function hasReasonOnce() {
     await sees("held in stage 1 of 3");
     await control("button", "Abort the rollout of bank/live").waitFor();
@@ -125,8 +127,10 @@ async function undo({ page, cluster, meridian, step, control, press, sees, inspe
   assert.equal(await meridian("get", "bank/live", "--linearizable", "--endpoints", cluster.grpc["ap-south"]), document(10));
 
   step("the abort pauses the queue, and the page resumes it");
-  await press("1 queued, paused");
-  await press(/banner/, "link");
-  await press("Resume 1 paused change");
-  await sees("Rollout of version 4");
+  await press("1 pending, paused", "link");
+  await control("link", /banner/, control("region", "Waiting for a person")).press("Enter");
+  await press("Resume the queue");
+  await press("Resume");
+  await press("All pending", "link");
+  await sees("bank/live, version 4");
 }

@@ -1,10 +1,9 @@
-// Measures the list and the search with 5,000 flags: node/tests/console/run.sh PATH_TO_MERIDIAN --measure
+// Measures each screen and the search with 5,000 flags: node/tests/console/run.sh PATH_TO_MERIDIAN --measure
 
 import { start } from "./browser.mjs";
+import { fillLarge, FLAGS, SCREENS } from "./large.mjs";
 
-const FLAGS = 5_000;
 const LOADS = 5;
-const WORDS = ["checkout", "search", "banner", "price", "refund", "login", "basket"];
 const SEARCHES = ["c", "checkout", "checkout 49", "team 7", "no such flag", "4999", "price team", "s", "basket 1", "refund"];
 
 const tools = await start(...process.argv.slice(2, 4));
@@ -15,28 +14,20 @@ function report(what, times_ms, goal_ms) {
 }
 
 async function measure() {
-  const flag = (index) => ({
-    state: "ENABLED",
-    variants: { on: true, off: false },
-    defaultVariant: "off",
-    metadata: { description: `An experiment of team ${index % 40}` },
-    targeting: { if: [{ in: [{ var: "country" }, ["DE", "FR"]] }, { fractional: [["on", index % 100], ["off", 100 - (index % 100)]] }] },
-  });
-  const flags = Object.fromEntries(Array.from({ length: FLAGS }, (_, index) => [`${WORDS[index % WORDS.length]}_${index}`, flag(index)]));
-  await tools.meridian("env", "create", "demo/large");
-  await tools.put("demo/large", "flagd", JSON.stringify({ flags }));
-
-  const loads = [];
+  const number = await fillLarge(tools);
   let tab;
-  for (let load = 0; load < LOADS; load += 1) {
-    // Each tab has an empty cache.
-    await tab?.page.close();
-    tab = await tools.newTab();
-    await tab.open("demo/large");
-    const painted = () => document.querySelector("#objects tbody tr") && new Promise((done) => requestAnimationFrame(() => setTimeout(() => done(performance.now()))));
-    loads.push(await (await tab.page.waitForFunction(painted)).jsonValue());
+  for (const [name, [address, shown]] of Object.entries(SCREENS).reverse()) {
+    const loads = [];
+    for (let load = 0; load < LOADS; load += 1) {
+      // Each tab has an empty cache.
+      await tab?.page.close();
+      tab = await tools.newTab();
+      await tab.visit(address.replace("NUMBER", number));
+      const painted = (shown) => document.querySelector(shown) && new Promise((done) => requestAnimationFrame(() => setTimeout(() => done(performance.now()))));
+      loads.push(await (await tab.page.waitForFunction(painted, shown)).jsonValue());
+    }
+    report(`from the address to the painted screen "${name}" with ${FLAGS} flags`, loads, 1_000);
   }
-  report(`from the address to the painted list of ${FLAGS} flags`, loads, 1_000);
 
   const searches = [];
   for (const text of SEARCHES) {

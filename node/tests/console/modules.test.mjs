@@ -9,6 +9,7 @@ import { countries, countryCode } from "../../control/page/flags/countries.js";
 import { isProduction } from "../../control/page/flags/environment.js";
 import { tabsOf } from "../../control/page/flags/kinds.js";
 import { changedLines, folded } from "../../control/page/flags/lines.js";
+import { mergeModels, mergeTexts } from "../../control/page/flags/merge.js";
 import { Watch } from "../../control/page/flags/watch.js";
 import { underWay } from "../../control/page/rollout-state.js";
 import { verdict } from "../../control/page/verdict.js";
@@ -99,4 +100,51 @@ test("views are drawn anew when the rollout no longer carries a flag", { timeout
   rollout = { ...rollout, carries: [], carries_total: 0 };
   await Promise.all([once(watch, "version"), watch.poll()]);
   assert.equal(underWay(watch.rollout, "flag/a"), "");
+});
+
+test("a merge keeps the rules of both people, and finds each stored rule by the colleague's id", () => {
+  // `DE:10` is a rule. The node numbers the stored ones by position, and the form keeps the ids of the base.
+  const rule = (text, id) => ({ id, conditions: [{ kind: "attribute", values: [text.split(":")[0]] }], share: Number(text.split(":")[1]), gives: "on" });
+  const model = (rules) => ({ description: "", variants: [], targets: [], otherwise: "off", rules });
+  const stored = (line) => model(line.split(" ").filter(Boolean).map((text, index) => rule(text, `#${index}`)));
+  const base = stored("DE:10 FR:20");
+  const edited = (line) => model(line.split(" ").map((text) => rule(text, { DE: "#0", FR: "#1" }[text.split(":")[0]] ?? "")));
+  for (const [mine, theirs, expected, conflicts] of [
+    ["DE:50 FR:20", "DE:10 FR:5", "DE:50#0 FR:5#1", []],
+    ["DE:10 FR:50", "US:1 DE:10 FR:20", "US:1#0 DE:10#1 FR:50#2", []],
+    ["DE:10 FR:50", "FR:20", "FR:50#0", []],
+    ["DE:10 FR:50", "FR:20 DE:10", "FR:50#0 DE:10#1", []],
+    ["FR:20 DE:10", "DE:5 FR:20", "FR:20#1 DE:5#0", []],
+    ["IT:1 DE:10 FR:20", "DE:10 FR:20 US:1", "IT:1 DE:10#0 FR:20#1 US:1#2", []],
+    ["DE:10 FR:20 US:1", "DE:10 FR:20 US:1", "DE:10#0 FR:20#1 US:1#2", []],
+    ["DE:50 FR:20", "AT:10 FR:20", "AT:50#0 FR:20#1", []],
+    ["DE:50 FR:20", "DE:5 FR:7", "DE:50#0 FR:7#1", ["the percentage of rule 1"]],
+    ["DE:50 FR:20", "FR:20", "DE:50 FR:20#0", ["rule 1"]],
+    ["FR:20", "DE:5 FR:20", "FR:20#1", ["rule 1"]],
+  ]) {
+    const result = mergeModels({ base, mine: edited(mine), theirs: stored(theirs), prefer: "mine" }, true);
+    const rules = result.merged.rules.map(({ conditions, share, id }) => `${conditions[0].values}:${share}${id}`);
+    assert.deepEqual([rules.join(" "), result.conflicts], [expected, conflicts], `${mine} on ${theirs}`);
+  }
+});
+
+test("values without names of their own are not merged with a colleague's", () => {
+  const model = (value, description) => ({ description, variants: [{ name: "value-1", value }], rules: [], otherwise: "value-1" });
+  const merge = (mine) => mergeModels({ base: model("1", ""), mine, theirs: model("2", ""), prefer: "theirs" }, false);
+  assert.deepEqual([merge(model("1", "new")).conflicts, merge(model("1", "new")).merged.variants], [[], model("2").variants]);
+  assert.deepEqual(merge(model("3", "")).conflicts, ["the values and their rules"]);
+});
+
+test("texts are merged line by line", () => {
+  for (const [mine, theirs, expected, conflicts] of [
+    ["A b c", "a B c", "A B c", 0],
+    ["a b x c", "b c", "b x c", 0],
+    ["A B c", "a X C", "A B C", 1],
+    ["a B c", "a B c", "a B c", 0],
+    ["a c", "a B c", "a c", 1],
+  ]) {
+    const lines = (text) => text.replaceAll(" ", "\n");
+    const result = mergeTexts({ base: lines("a b c"), mine: lines(mine), theirs: lines(theirs), prefer: "mine" });
+    assert.deepEqual([result.merged, result.conflicts.length], [lines(expected), conflicts], `${mine} on ${theirs}`);
+  }
 });

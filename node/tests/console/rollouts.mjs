@@ -16,7 +16,7 @@ export async function testRollouts({ page, cluster, meridian, put, step, inspect
   await card.getByText("<i>new</i> prices").waitFor();
   await card.getByText(/Next: eu-west, in \d+ min/).waitFor();
   await page.locator("#latest li", { hasText: "till/prices" }).getByText("<i>new</i> prices").waitFor();
-  await page.getByRole("combobox", { name: "Versions served of" }).selectOption("till");
+  await page.getByRole("combobox", { name: "Project" }).selectOption("till");
   await row.locator("[data-label=us-east]:not([data-tone])").getByText(/stage 3, in \d+ min/).waitFor();
   assert.equal(await card.getByRole("button").count(), 0, "an onlooker has no buttons");
 
@@ -46,6 +46,16 @@ export async function testRollouts({ page, cluster, meridian, put, step, inspect
   await enter("too late");
   await page.getByRole("alert").getByText("Nothing was changed").waitFor();
   await page.keyboard.press("Escape");
+
+  // Nor does it end a colleague's pause.
+  await card.getByText("stage 3 of 3").waitFor();
+  await press("Advance the rollout of till/prices");
+  await meridian("rollout", "pause", "till/prices", "--reason", "errors are rising");
+  await enter("unaware");
+  await page.getByRole("alert").getByText(/Nothing was changed: .* has paused the rollout meanwhile: errors are rising/).waitFor();
+  await page.keyboard.press("Escape");
+  await card.getByText("paused in stage 3 of 3").waitFor();
+  assert.deepEqual(await card.getByRole("button").allTextContents(), ["Resume", "Abort"]);
 
   await press("Abort the rollout of till/prices");
   await enter("wrong prices");

@@ -29,6 +29,7 @@ export DRIVER=$driver/node_modules/playwright-core/index.mjs AXE=$driver/node_mo
 in_browser() { SDK_PYTHON=$sdk TARGET=$target WORK=$work "${isolated[@]}" node "$here/$script" "$binary" "$browser" "$screenshots"; }
 in_browser
 [ "$script" = console.mjs ] && [ -z "${PARTS:-}" ] || exit 0
-# It gets its own cluster, because no other part needs an election.
+# Each gets its own cluster: one begins without projects, and no other part needs an election.
+PARTS=settings in_browser
 PARTS=outage in_browser
 "$here/../run.sh" "$binary" console "$browser"

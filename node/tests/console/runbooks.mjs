@@ -12,6 +12,9 @@ export async function testRunbooks({ cluster, newTab, step }) {
   await press("held", "link");
   await page.getByRole("heading", { level: 1, name: "guards" }).waitFor();
 
+  await page.goto(`http://${cluster.admin["eu-west"]}/runbooks/`);
+  await page.waitForURL(/page=troubleshooting/);
+
   const folders = [".", "adr", "guide", "operations", "operations/alerts", "reference", "tasks"];
   const pages = await page.evaluate(renderAll, folders.flatMap(filesIn));
   const targets = new Set(pages.flatMap(({ name, ids }) => [`?page=${name}`, ...ids.map((id) => `?page=${name}#${id}`)]));

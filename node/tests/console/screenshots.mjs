@@ -52,7 +52,7 @@ async function shoot(page, directory, name, { height = 800, fullPage = false } =
   }
 }
 
-async function flags({ cluster, meridian, put, newTab, tokenOf, directory }) {
+async function flags({ meridian, post, put, newTab, tokenOf, directory }) {
   await meridian("project", "create", "shop");
   const tokens = {};
   for (const name of new Set(CHANGES.map(([author]) => author))) tokens[name] = await tokenOf(name, "shop");
@@ -60,11 +60,7 @@ async function flags({ cluster, meridian, put, newTab, tokenOf, directory }) {
     await meridian("env", "create", `shop/${environment}`);
     await meridian("key", "create", `shop/${environment}`);
     await put(`shop/${environment}`, "flagd", '{"flags": {}, "metadata": {"fractionalHash": "text"}}');
-    for (const [author, message, change] of CHANGES) {
-      const request = { method: "POST", headers: { authorization: `Bearer ${tokens[author]}` }, body: JSON.stringify({ ...change, message }) };
-      const response = await fetch(`http://${Object.values(cluster.admin)[0]}/objects/shop/${environment}`, request);
-      if (!response.ok) throw new Error(await response.text());
-    }
+    for (const [author, message, change] of CHANGES) await post(`shop/${environment}`, { ...change, message }, tokens[author]);
   }
   const { page, open, control, press, sees } = await newTab(tokens.ann, { deviceScaleFactor: 1.5 });
   await open("shop/staging");
@@ -89,6 +85,18 @@ async function flags({ cluster, meridian, put, newTab, tokenOf, directory }) {
   await press("Review and publish");
   await page.locator("#publish:enabled").waitFor();
   await shoot(page, directory, "review");
+  await page.keyboard.press("Escape");
+  await meridian("env", "set", "shop/production", "--approvals", "on");
+  await press("Review and publish");
+  await control("textbox", "Reason").fill("Austria is ready");
+  await control("button", "Request approval").click();
+  await control("link", "Open it").waitFor();
+  const approver = await newTab(await tokenOf("lena", "shop", "publisher", "--approver"), { deviceScaleFactor: 1.5 });
+  await approver.visit(await control("link", "Open it").getAttribute("href"));
+  await approver.control("button", "Approve").waitFor();
+  await approver.page.getByText("Difference in JSON").click();
+  await shoot(approver.page, directory, "pending", { height: 480 });
+  await approver.page.close();
   await page.close();
 }
 

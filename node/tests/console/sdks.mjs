@@ -12,14 +12,14 @@ const USERS = {
   unleash: ({ id, country }) => ({ userId: id, properties: { country } }),
 };
 
-/** Returns a function that starts the SDK at the first region, and gives each user's value. It gives null without the SDK. */
-export function sdkOf(format, cluster, key, flag, users) {
+/** Returns a function that starts the SDK at a region, and gives each user's value. It gives null without the SDK. */
+export function sdkOf(format, cluster, key, flag, users, region = Object.keys(cluster.grpc)[0]) {
   const modules = `${process.env.TARGET}/sdk-${format}-node`;
   if (!existsSync(`${modules}/installed`)) {
     console.log(`SKIPPED: the SDK of ${format} is not there, node/tests/sdk/run.sh installs it`);
     return async () => null;
   }
-  const [grpc, http] = [cluster.grpc, cluster.http].map((addresses) => Object.values(addresses)[0]);
+  const [grpc, http] = [cluster.grpc, cluster.http].map((addresses) => addresses[region]);
   const driver = fileURLToPath(new URL("../sdk/drivers/node/main.js", import.meta.url));
   const source = format === "flagd" ? { transport: "grpc", address: grpc } : { transport: "http", address: http };
   const requests = [

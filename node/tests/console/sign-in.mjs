@@ -135,7 +135,6 @@ try {
   await sees(page, "ada@example.com");
   assert.equal(page.url(), flags);
   await page.getByRole("switch", { name: "checkout is active" }).press("Space");
-  await click(page, "Review and publish");
   await page.locator("#publish:enabled").waitFor();
   await page.getByRole("textbox", { name: "Reason" }).fill("a test");
   await page.keyboard.press("Enter");
@@ -226,8 +225,8 @@ try {
   step("signing out ends the token in every tab");
   await as(envOf("ada"), "logout");
   await click(page, "Sign out");
-  await sees(page, "Sign in to see the flags");
-  await sees(tab, "Signed out");
+  await sees(page, "Sign in to Meridian");
+  await sees(tab, "Sign in to Meridian");
   assert.deepEqual(await ada.cookies(base), []);
   assert.doesNotMatch(await admin("operator", "list"), /ada@example\.com/);
   assert.deepEqual(complaints, []);

@@ -132,15 +132,33 @@ fn page_sees_what_a_rollout_carries_and_withdraws_a_queued_change() {
     assert_eq!(undo["remedies"], json!(["abort"]));
 
     port.post(&objects, r#"{"put": {"entry/b": 7}, "queue": true}"#, 200);
-    let preview = format!("{queue}?id=entry%2Fb");
+    let (project, _) = at.environment.split_once('/').unwrap();
+    let pending = port.get(&format!("/console/pending/{project}"), 200);
+    let number = &pending["environments"][0]["queue"][0]["number"];
+    let preview = format!("{queue}?number={number}");
     let queued = port.get(&preview, 200);
     assert!(queued["diff"].as_str().unwrap().ends_with("-1\n+7\n"), "{queued}");
     let withdraw =
-        r#"{"action": {"remove": "entry/b"}, "request_id": "77e55044-10b1-426f-9247-bb680e5fe0c8"}"#;
+        json!({ "action": { "remove": number }, "request_id": "77e55044-10b1-426f-9247-bb680e5fe0c8" });
     for _ in 0..2 {
-        port.post(&queue, withdraw, 200);
+        port.post(&queue, &withdraw.to_string(), 200);
     }
     port.get(&preview, 404);
+}
+
+#[test]
+fn page_settles_a_change_whose_answer_it_has_lost() {
+    let at = Fixture::staged("routes-outcome", "json", r#"{"a": 1}"#);
+    let port = Port::new(&at.cluster.admin["solo"], &at.cluster.operator_token);
+    let objects = format!("/objects/{}", at.environment);
+    let [arrived, delayed] = ["5a1c7e52-0b0e-4d1c-9d55-0c6f0e6b0001", "5a1c7e52-0b0e-4d1c-9d55-0c6f0e6b0002"];
+    let change =
+        |id: &str| json!({ "put": { "entry/a": id }, "now_reason": "a test", "request_id": id }).to_string();
+    let settle = |id: &str| port.post("/console/outcome", &json!({ "request_id": id }).to_string(), 200);
+    port.post(&objects, &change(arrived), 200);
+    assert_eq!(settle(arrived), json!({ "is_done": true, "version": 2 }));
+    assert_eq!(settle(delayed), json!({ "is_done": false, "version": null }));
+    port.post(&objects, &change(delayed), 409);
 }
 
 #[test]

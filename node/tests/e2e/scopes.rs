@@ -68,7 +68,7 @@ fn token_of_an_environment_sees_and_changes_no_other() {
     }
     let header = format!("Authorization: Bearer {}", dev.secret);
     let (_, session) = http_get_with(&shared().admin["solo"], "/console/session", &[&header]).unwrap();
-    assert!(session.contains(r#"["narrow/staging"]"#), "{session}");
+    assert!(session.contains(r#""staging""#) && !session.contains(r#""secret""#), "{session}");
     let variables = [("MERIDIAN_ENDPOINTS", shared().solo()), ("MERIDIAN_TOKEN", &*dev.secret)];
     let mut events =
         crate::support::Process::start_with(&variables, ["events", "tail", "narrow", "--output", "json"]);

@@ -35,7 +35,9 @@ def at_console(node, provider):
     if finished.status != 200:
         raise RefusedError(finished.json()["error"])
     session = browser.fetch(f"{console}/session").json()
-    assert (session["operator"], session["may_publish"]) == ("ann@example.com", True), session
+    assert session["operator"] == "ann@example.com", session
+    # Only a publisher gets as far as the check of the request id.
+    assert browser.fetch(f"{console}/outcome", {"request_id": "none"}).status == 400
 
 
 def login(node, provider, *options):

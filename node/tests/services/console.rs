@@ -98,7 +98,6 @@ async fn console_shows_only_operators_projects() {
     let mut page = Page::open(node, "", Some(ALICE), "127.0.0.1").await;
     let told = page.hear("cluster").await;
     assert_eq!(told["status"]["cluster_id"], "test");
-    assert_eq!(page.hear("projects").await, json!({ "names": ["shop"], "are_more": false }));
     assert_eq!(page.hear("project").await["name"], "shop");
     assert_eq!(told["freshness"]["stale"], false);
 
@@ -151,7 +150,7 @@ async fn open_console_accepts_only_localhost() {
     let cluster = Cluster::start(&["a"], &[("console.open", "true")]).await;
     let node = &cluster.nodes[0];
     let mut page = Page::open(node, "", None, "localhost:7403").await;
-    assert_eq!(page.hear("projects").await["names"], json!(["shop"]));
+    assert_eq!(page.hear("project").await["name"], "shop");
     // DNS rebinding.
     assert_eq!(Page::open(node, "", None, "rebound.example").await.status, "401");
     assert_eq!(Page::open(node, "", Some("token-of-nobody"), "localhost").await.status, "401");

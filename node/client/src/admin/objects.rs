@@ -67,6 +67,12 @@ impl Client {
     }
 }
 
+/// The request ids under which a change of objects may be sent: its own, and one for each repeat after another write has
+/// overtaken it. A caller that has lost the answer of [`Client::write`] settles them in this order.
+pub fn request_ids(first: &str) -> impl Iterator<Item = String> + use<> {
+    std::iter::successors(Some(first.to_owned()), |id| Some(next_request_id(id))).take(1 + MAX_REPEATS)
+}
+
 fn next_request_id(id: &str) -> String {
     // The node has parsed the id, or it would not have reached the log.
     let digest = Sha256::digest(uuid::Uuid::try_parse(id).unwrap_or_default());

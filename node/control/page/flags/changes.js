@@ -1,6 +1,6 @@
 // Unpublished changes, and the requests that they become. Nothing here needs a browser.
 
-/** @import {Model, Pin} from "./types.js" */
+/** @import {Model, Pin} from "../types.js" */
 
 /**
  * @typedef {{kind: "rules" | "create", model: Model}
@@ -17,14 +17,24 @@
  * @property {string} role
  * @property {number} version The version in which the person saw the object.
  * @property {Edit} [edit]
+ * @property {{rules: Model | null, text: string}} [base] The object in that version, which tells the fields that the person has edited.
+ * @property {number} [time_ms] When it last changed in the draft.
  * @property {boolean} [active] The new state of the switch.
  * @property {string} [value] The variant or the JSON that a stop gives.
  * @property {boolean} [resume] Ends the flag's stop.
+ * @property {boolean} [isNew] A copy of an object that the destination lacks.
  * @property {string} [format] For the first release of an environment.
  */
 
 /** The id of the members of a document that belong to no flag. */
 export const SETTINGS = "rest";
+
+/** Begins the id of a new Unleash segment. The node numbers those when it stores them, so until then rules refer to it by name. */
+export const UNNUMBERED = "new/";
+
+/** Whether the change copies an Unleash segment under a number that was free when the person copied it.
+ * @type {(change: Change) => boolean} */
+export const isNumbered = ({ id, edit, isNew }) => edit?.kind === "copy" && Boolean(isNew) && /^segment\/\d+$/.test(id);
 
 /** @type {(change: Change) => boolean} */
 export const isStop = ({ edit, active }) => !edit && active === false;

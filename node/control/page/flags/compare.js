@@ -2,12 +2,12 @@
 
 import { ask } from "../api.js";
 import { count, list, several } from "../words.js";
-import { button, checkbox, failure, h, icon, nameOf, oneAtATime, redraw, select, tag } from "./html.js";
+import { button, checkbox, failure, h, icon, nameOf, oneAtATime, redraw, select, tag } from "../html.js";
 import { openReview } from "./review.js";
 import { underWayNote } from "./rollout.js";
 
 /** @import {Environment} from "./environment.js" */
-/** @import {Comparison, Difference, Page, Rollout} from "./types.js" */
+/** @import {Comparison, Difference, Page, Rollout} from "../types.js" */
 
 /** Keeps the address of the request short. */
 const MAX_COPIES = 100;
@@ -44,7 +44,14 @@ export async function copy(source, destination, ids, activates) {
       throw new Error(`you have an unpublished change of ${drafted.name} in ${destination.name}: publish or discard it first`);
     }
     const isOn = activates && found?.role === "flag" && found.state === "only_source" && found.source_enabled;
-    const about = { id, name: found?.name ?? nameOf(id), role: found?.role ?? "segment", version, format: version ? undefined : format };
+    const about = {
+      id,
+      name: found?.name ?? nameOf(id),
+      role: found?.role ?? "segment",
+      version,
+      isNew: found?.state !== "differs",
+      format: version ? undefined : format,
+    };
     return { ...about, edit: { kind: "copy", text, note: found ? note : "" }, active: isOn ? true : drafted?.active };
   });
   for (const change of changes) destination.setChange(change.id, change);

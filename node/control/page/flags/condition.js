@@ -1,10 +1,10 @@
 // One condition of a rule, as a line of controls.
 
-import { h, iconButton, nameOf, select } from "./html.js";
+import { h, iconButton, nameOf, select } from "../html.js";
 import { attributeLabel, chips, COUNTRY } from "./values.js";
 
 /** @import {Form} from "./rules.js" */
-/** @import {Abilities, Condition} from "./types.js" */
+/** @import {Abilities, Condition} from "../types.js" */
 
 /** Values of the first menu that are no attributes. An attribute's value has a prefix, so none can be mistaken for them. */
 const SEGMENT = "segment";

@@ -1,13 +1,14 @@
 // The dialog for a new flag or segment. The node checks the name, and gives the rules with which the form begins.
 
+import { isNumbered, UNNUMBERED } from "./changes.js";
 import { blankCondition } from "./condition.js";
-import { openDialog } from "./dialog.js";
-import { button, byKey, checkbox, failure, h, redraw, select, showProblems } from "./html.js";
+import { openDialog } from "../dialog.js";
+import { button, byKey, checkbox, failure, h, redraw, select, showProblems } from "../html.js";
 import { withSafeValue } from "./safe-value.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Environment} from "./environment.js" */
-/** @import {Abilities, Model, Page, Refusal} from "./types.js" */
+/** @import {Abilities, Model, Page, Refusal} from "../types.js" */
 
 /** @type {Record<string, string>} */
 export const TYPES = { boolean: "On or off", text: "Text", number: "Number", json: "JSON" };
@@ -37,7 +38,7 @@ export function openCreate(page, kind) {
   const keep = (fields) => void environment.remember(`new ${kind}`, Object.assign(typed, fields));
 
   const types = h("fieldset", { class: "choices holder" });
-  const abilities = () => (session.formats.find(({ name }) => name === typed.format) ?? session.formats[0]).form;
+  const abilities = () => session.abilities(typed.format) ?? session.facts.formats[0].form;
   function showTypes() {
     const names = abilities().value_types;
     if (!names.includes(typed.value_type)) keep({ value_type: names[0] });
@@ -70,7 +71,7 @@ export function openCreate(page, kind) {
     return h("div", { class: "holder" }, h("label", { class: "field" }, label, input));
   };
   const safeValue = field("safe_value", "Safe value", "What all users get when it is stopped");
-  const formats = session.formats.map(({ name }) => ({ value: name, label: name }));
+  const formats = session.facts.formats.map(({ name }) => ({ value: name, label: name }));
   const refusal = h("div");
   const chooseFormat = (/** @type {string} */ format) => {
     keep({ format });
@@ -155,8 +156,12 @@ async function checked(environment, kind, typed, abilities) {
     again: true,
     reason: "a preview",
   });
-  const { id, rules: model } = changed.find(({ rules }) => rules) ?? changed[0];
-  const drafted = environment.draft.get(id);
+  const { id: stored, rules: model } = changed.find(({ rules }) => rules) ?? changed[0];
+  const isUnnumbered = kind === "segment" && !stored.endsWith(`/${name}`);
+  const id = isUnnumbered ? UNNUMBERED + name : stored;
+  // The node would give two new segments of one request the same number.
+  const takesNumber = (/** @type {Change} */ other) => other.id.startsWith(UNNUMBERED) || isNumbered(other);
+  const drafted = isUnnumbered ? [...environment.draft.values()].find(takesNumber) : environment.draft.get(id);
   if (drafted) {
     throw Object.assign(new Error(), {
       findings: [{ field: "name", message: `publish or discard ${drafted.name} first, which is among your changes` }],

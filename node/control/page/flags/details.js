@@ -1,11 +1,11 @@
 // The part of the rules form below the rules: the values that a flag can give, its description and its applications.
 
-import { button, h, icon, iconButton } from "./html.js";
+import { button, h, icon, iconButton } from "../html.js";
 import { safeValueField } from "./safe-value.js";
 import { chips } from "./values.js";
 
 /** @import {Form} from "./rules.js" */
-/** @import {Model} from "./types.js" */
+/** @import {Model} from "../types.js" */
 
 /** @type {(form: Form) => {value: string, label: string}[]} */
 export const variantOptions = ({ model }) => model.variants.map(({ name }) => ({ value: name, label: name }));

@@ -1,16 +1,12 @@
 // An environment: its addresses, the questions about its objects, and the person's unpublished changes.
 
-import { ask } from "../api.js";
-import { requestBody, SETTINGS, unsendable } from "./changes.js";
+import { ask, withQuery } from "../api.js";
+import { recall, remember } from "../storage.js";
+import { requestBody, SETTINGS, UNNUMBERED, unsendable } from "./changes.js";
 
 /** @import {Change} from "./changes.js" */
-/** @import {Found, Listing, Outcome, Refusal, Rollout} from "./types.js" */
-/** @typedef {Record<string, string | number | null | undefined>} Parameters */
-
-/**
- * `unconfirmed` names the nodes and edges that may not have it, and `clients` counts. Each is null if there are none.
- * @typedef {{verdict: string, unconfirmed: string | null, clients: string | null, is_counting: boolean}} Arrival
- */
+/** @import {Parameters} from "../api.js" */
+/** @import {Arrival, Found, Keys, Listing, Outcome, Refusal, Rights, Rollout} from "../types.js" */
 
 /** An edge takes two seconds to confirm a version. */
 const ARRIVAL_PATIENCE_MS = 3_000;
@@ -28,20 +24,20 @@ export function isProduction(name) {
   return words.some((word) => /^(prod|live)/.test(word)) || !words.some((word) => REHEARSAL.test(word));
 }
 
-/** @type {(parameters: Parameters) => URLSearchParams} */
-const encoded = (parameters) =>
-  new URLSearchParams(Object.entries(parameters).flatMap(([name, value]) => (value ? [[name, String(value)]] : [])));
-
-/** Sends the event `draft` when the unpublished changes change. The tab keeps them across reloads and sign-ins. */
+/** Sends the event `draft` when the unpublished changes change. The tab keeps them across reloads. */
 export class Environment extends EventTarget {
   /** The newest version that this page has published. */
   ownVersion = 0;
   /** False while the browser refuses to store the draft. */
   isDraftStored = true;
 
-  /** @param {string} path `project/environment` */
-  constructor(path) {
+  /**
+   * @param {string} path `project/environment`
+   * @param {Rights} rights The session keeps them current.
+   */
+  constructor(path, rights) {
     super();
+    this.rights = rights;
     this.path = path;
     const [project, name] = path.split("/");
     this.project = project;
@@ -53,7 +49,10 @@ export class Environment extends EventTarget {
   }
 
   /** @type {(parameters?: Parameters) => string} */
-  address = (parameters) => `?${encoded({ project: this.project, environment: this.name, ...parameters })}`;
+  address = (parameters) => this.addressIn("flags.html", parameters);
+
+  /** @type {(place: string, parameters?: Parameters) => string} */
+  addressIn = (place, parameters) => withQuery(place, { project: this.project, environment: this.name, ...parameters });
 
   /** @type {(name: string) => string} */
   route = (name) => `../${name}/${encodeURIComponent(this.project)}/${encodeURIComponent(this.name)}`;
@@ -64,7 +63,7 @@ export class Environment extends EventTarget {
    * @returns {Promise<any>}
    */
   async #objects(parameters) {
-    const answer = await ask(`${this.route("objects")}?${encoded(parameters)}`);
+    const answer = await ask(withQuery(this.route("objects"), parameters));
     const isBehind = !parameters.version && (answer.release?.version ?? 0) < this.ownVersion;
     return isBehind ? this.#objects({ ...parameters, version: this.ownVersion }) : answer;
   }
@@ -72,22 +71,26 @@ export class Environment extends EventTarget {
   /** @type {(parameters: Parameters) => Promise<Listing>} */
   list = (parameters) => this.#objects({ ...parameters, allow_empty: "true" });
 
-  /** The running rollout.
-   * @type {() => Promise<Rollout | null>} */
-  rollout = () => ask(this.route("console/rollout"));
+  /** The running rollout, or the last one if it has this version.
+   * @type {(version?: number) => Promise<Rollout | null>} */
+  rollout = (version) => ask(withQuery(this.route("console/rollout"), { version }));
 
-  /** The node's verdict on a kill switch.
-   * @type {(version: number) => Promise<Arrival>} */
-  lookAtArrival = (version) => ask(`${this.route("console/arrival")}?${encoded({ version })}`);
+  /** @type {() => Promise<Keys>} */
+  keys = () => ask(this.route("console/keys"));
+
+  /** The node's verdict on a version.
+   * @type {(version: number, isStop: boolean) => Promise<Arrival>} */
+  lookAtArrival = (version, isStop) => ask(withQuery(this.route("console/arrival"), { version, stop: String(isStop) }));
 
   /**
    * Asks for a few seconds while the verdict is pending.
    * @param {number} version
+   * @param {boolean} isStop
    */
-  async arrival(version) {
+  async arrival(version, isStop) {
     const until = Date.now() + ARRIVAL_PATIENCE_MS;
     for (;;) {
-      const arrival = await this.lookAtArrival(version);
+      const arrival = await this.lookAtArrival(version, isStop);
       if (arrival.verdict !== "pending" || Date.now() >= until) return arrival;
       await new Promise((resolve) => setTimeout(resolve, ARRIVAL_POLL_INTERVAL_MS));
     }
@@ -98,7 +101,8 @@ export class Environment extends EventTarget {
    * @param {number} [version]
    * @returns {Promise<Found | null>} Null if the version lacks the object, or is no longer kept.
    */
-  find(id, version) {
+  async find(id, version) {
+    if (id.startsWith(UNNUMBERED)) return null;
     return this.#objects({ id, version }).catch((/** @type {Refusal} */ error) => (error.status === 404 ? null : Promise.reject(error)));
   }
 
@@ -110,7 +114,18 @@ export class Environment extends EventTarget {
   async dryRun(changes, fields) {
     const findings = changes.flatMap(unsendable);
     if (findings.length > 0) throw Object.assign(new Error("a change is not complete"), { status: 400, findings });
-    return ask(`${this.route("objects")}?dry_run`, { body: requestBody(changes, fields) });
+    const unnumbered = changes.find(({ id }) => id.startsWith(UNNUMBERED));
+    /** The node has answered with the number that the segment would get now.
+     * @type {<T extends {id?: string}>(part: T) => T} */
+    const drafted = (part) =>
+      unnumbered && /^segment\/\d+$/.test(part.id ?? "") && !changes.some(({ id }) => id === part.id)
+        ? { ...part, id: unnumbered.id, stored_id: part.id }
+        : part;
+    /** @type {Outcome} */
+    const outcome = await ask(`${this.route("objects")}?dry_run`, { body: requestBody(changes, fields) }).catch(
+      (/** @type {Refusal} */ error) => Promise.reject(Object.assign(error, { findings: error.findings?.map(drafted) })),
+    );
+    return { ...outcome, changed: outcome.changed.map(drafted) };
   }
 
   /** The changes of the object, and of the segments and settings that it may use.
@@ -120,30 +135,30 @@ export class Environment extends EventTarget {
 
   /**
    * @param {string} id
-   * @param {Change | null} change Null, or a change of nothing, discards it.
+   * @param {Change | null} change Null, or a change without an edit, discards it. So a stop is never part of a draft.
    */
   setChange(id, change) {
-    if (change?.edit || change?.active !== undefined) this.draft.set(id, change);
+    if (change?.edit) this.draft.set(id, Object.assign(change, { time_ms: Date.now() }));
     else this.draft.delete(id);
     this.isDraftStored = this.remember("changes", [...this.draft]);
     this.dispatchEvent(new Event("draft"));
   }
 
+  /** Removes what a request has published from the draft, unless the person has edited it again since they sent that.
+   * @type {(ids: string[], sent_ms: number, version?: number | null) => void} */
+  dropPublished(ids, sent_ms, version) {
+    this.ownVersion = Math.max(this.ownVersion, version ?? 0);
+    for (const id of ids) if ((this.draft.get(id)?.time_ms ?? Infinity) <= sent_ms) this.setChange(id, null);
+    if (ids.length > 0) this.remember("reason", "");
+  }
+
   /** @type {(name: string) => any} */
   recall(name) {
-    return JSON.parse(sessionStorage.getItem(`${name} ${this.path}`) ?? "null");
+    return recall(`${name} ${this.path}`);
   }
 
   /** @type {(name: string, value: unknown) => boolean} */
   remember(name, value) {
-    const key = `${name} ${this.path}`;
-    try {
-      sessionStorage.setItem(key, JSON.stringify(value));
-      return true;
-    } catch {
-      // The value exceeds the browser's quota, and a reload must not bring an older one back.
-      sessionStorage.removeItem(key);
-      return false;
-    }
+    return remember(`${name} ${this.path}`, value);
   }
 }

@@ -2,12 +2,12 @@
 
 import { person } from "../words.js";
 import { alsoCopies, compare, copy, notCopied } from "./compare.js";
-import { audience, button, checkbox, failure, h, oneAtATime, redraw, since, tag } from "./html.js";
+import { audience, button, checkbox, failure, h, oneAtATime, redraw, since, tag } from "../html.js";
 import { underWayNote } from "./rollout.js";
 
 /** @import {Environment} from "./environment.js" */
 /** @import {Subject} from "./subject.js" */
-/** @import {Page} from "./types.js" */
+/** @import {Page} from "../types.js" */
 
 /** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
 export async function environmentsTab(page, subject) {

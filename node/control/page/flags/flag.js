@@ -1,21 +1,21 @@
 // The page of one object: who gets it, its switch, and the tabs.
 
+import { followedEntry } from "../pending/entry.js";
 import { underWay } from "../rollout-state.js";
 import { count, list, person, sentence, several } from "../words.js";
-import { action, stopOf } from "./changes.js";
+import { action, stopOf, UNNUMBERED } from "./changes.js";
 import { environmentsTab } from "./environments.js";
 import { historyTab } from "./history.js";
-import { audience, button, h, icon, nameOf, redraw, showProblems, since, spaced, tag } from "./html.js";
+import { audience, button, h, icon, nameOf, redraw, showProblems, since, spaced, tag } from "../html.js";
 import { isPlainFlag } from "./kinds.js";
 import { ownerNotice } from "./owner.js";
-import { queuedCard } from "./queue.js";
 import { openReview } from "./review.js";
 import { rulesForm } from "./rules.js";
 import { Subject } from "./subject.js";
 import { trialPanel } from "./trial.js";
 
 /** @import {Change} from "./changes.js" */
-/** @import {Page} from "./types.js" */
+/** @import {Page} from "../types.js" */
 
 /** A holdout can have thousands of referrers. */
 const MAX_REFERENCES = 200;
@@ -26,6 +26,12 @@ export async function flagView(page) {
   const subject = new Subject(page, address.get("id") ?? "");
   await subject.load();
   const { id, object, change } = subject;
+  if (id.startsWith(UNNUMBERED)) {
+    // Once it is published or discarded, this address names nothing.
+    const leave = () => subject.change || page.go(environment.address({ role: "segment" }));
+    environment.addEventListener("draft", () => setTimeout(leave), { signal });
+    setTimeout(leave);
+  }
   const hasRules = Boolean(object?.rules || subject.preview?.rules || (change?.edit && "model" in change.edit));
   const tabs = [
     { name: "rules", label: "Rules", isThere: hasRules, show: rulesTab },
@@ -68,27 +74,10 @@ export async function flagView(page) {
     back,
     top,
     effect,
-    queuedPlace(page, id),
+    followedEntry(page, signal, ({ ids }) => ids.includes(id)),
     h("nav", { class: "tabs", "aria-label": "Parts of the flag" }, links),
     await chosen.show(page, subject),
   );
-}
-
-/** Follows the queued change of an object.
- * @type {(page: Page, id: string) => HTMLElement} */
-function queuedPlace(page, id) {
-  const { watch, signal } = page;
-  const place = h("div", { class: "queued-place" });
-  let drawn = "";
-  const show = () => {
-    const queued = watch.news.queue.find(({ ids }) => ids.includes(id));
-    const state = JSON.stringify([queued, watch.version, page.session.may_publish]);
-    if (state !== drawn) redraw(place, queued && queuedCard(page, queued));
-    drawn = state;
-  };
-  watch.addEventListener("news", show, { signal });
-  show();
-  return place;
 }
 
 /**
@@ -134,6 +123,7 @@ function heading(page, subject) {
           object && !isPlainFlag(object.kind) && tag(spaced(object.kind)),
           (isStopped || object?.enabled === false) &&
             (onlyIn || isEnding ? tag(isStopped ? "Partly stopped" : "Partly off", "odd") : tag(isStopped ? "Stopped" : "Off", "bad")),
+          object?.needs_stop_value && tag("No safe value", "odd"),
           change && tag(action(change), "odd"),
         ),
         object?.description && h("p", { class: "empty" }, object.description),
@@ -162,7 +152,7 @@ function heading(page, subject) {
   ];
 }
 
-/** @type {(page: Page, subject: Subject) => import("./html.js").Child[]} */
+/** @type {(page: Page, subject: Subject) => import("../html.js").Child[]} */
 function effectOf(page, subject) {
   const { object, change, preview, problems, warnings, found } = subject;
   const onlyIn = stoppedOnlyIn(page, subject);
@@ -259,12 +249,18 @@ function aboutPanel(page, subject) {
             {},
             code.split(/(?<=\()/).flatMap((part) => [part, h("wbr")]),
           ),
+          h("p", { class: "connect" }, h("a", { href: page.environment.addressIn("settings.html") }, "Connect an SDK")),
         ),
       object &&
         h(
           "div",
           { class: "row" },
-          h("small", {}, last && [`Changed by ${person(last.author)}, `, since(last.time_ms)]),
+          h(
+            "small",
+            {},
+            last && h("p", {}, `Changed by ${person(last.author)}, `, since(last.time_ms)),
+            object.role === "flag" && h("p", {}, object.last_used_ms ? ["Last used ", since(object.last_used_ms)] : "No use is reported"),
+          ),
           button("Delete", remove, { class: "danger", "data-key": "delete" }),
         ),
     );

@@ -1,25 +1,22 @@
-// What surrounds each view: the environment's bar, the state of its newest version, and the unpublished changes.
+// What surrounds each view of flags: the environment's bar, the state of its newest version, and the unpublished changes.
 
 import { announce, find, mark, write } from "../dom.js";
+import { button, h, redraw, select, since } from "../html.js";
 import { hasTarget } from "../rollout-state.js";
 import { count, list, person, several } from "../words.js";
-import { button, h, redraw, select, since } from "./html.js";
-import { openQueue } from "./queue.js";
 import { openReview } from "./review.js";
 import { showWait } from "./rollout.js";
 
+/** @import {Page} from "../types.js" */
 /** @import {Environment} from "./environment.js" */
-/** @import {Page} from "./types.js" */
 
-/**
- * @param {Page} page
- * @param {Environment[]} all
- * @param {() => void} signInAgain
- */
-export function showFrame(page, all, signInAgain) {
-  const { environment, watch, signal } = page;
-  mark(document.documentElement, "production", environment.isProduction ? "yes" : "");
-  find("to-cluster").search = new URLSearchParams({ project: environment.project });
+/** More environments get a menu instead of a link each. */
+const MAX_LINKS = 5;
+
+/** @param {Page} page */
+export function showFrame(page) {
+  const { session, environment, watch, signal } = page;
+  mark(find("environment"), "production", environment.isProduction ? "yes" : "");
   let version = watch.version;
   let shown = "";
 
@@ -31,88 +28,72 @@ export function showFrame(page, all, signInAgain) {
     showWait(page);
     const status = statusOf(page);
     // An unchanged link keeps the focus.
-    if (shown === `${watch.doubt}${status.textContent}`) return;
-    shown = `${watch.doubt}${status.textContent}`;
-    redraw(find("status"), status);
-    write(find("doubt-text"), watch.doubt);
-    // Once, because the age in it changes at each poll.
-    if (watch.doubt && find("doubt").hidden) announce(watch.doubt);
-    find("doubt").hidden = !watch.doubt;
-    find("sign-again").hidden = watch.error?.status !== 401;
+    if (shown !== status.textContent) redraw(find("status"), status);
+    shown = status.textContent;
   }
 
   function showDraft() {
-    showPlaces(page, all);
+    for (const place of find("environments").querySelectorAll(".count")) {
+      const size = session.at(place.dataset.path)?.draft.size;
+      write(place, size ? count(size) : "");
+    }
     const changes = [...environment.draft.values()];
     const names = environment.isDraftStored ? changes.map(({ name }) => name).join(", ") : "Too large to survive a reload";
-    const review = button("Review and publish", () => openReview(page), { class: "main", "data-key": "review" });
     find("draft").hidden = changes.length === 0;
-    // A click that ends an edit must find the same button when the mouse is released.
-    if (!find("draft").firstChild) redraw(find("draft"), h("p", {}, h("b"), h("small")), review);
     write(find("draft").querySelector("b"), several(changes.length, "unpublished change"));
     write(find("draft").querySelector("small"), names);
   }
 
-  find("sign-again").onclick = signInAgain;
-  find("draft").replaceChildren();
-  find("places").replaceChildren();
-  watch.addEventListener("news", showNews, { signal });
-  for (const other of [environment, ...page.siblings]) other.addEventListener("draft", showDraft, { signal });
-  showNews();
-  showDraft();
-  find("environment").hidden = false;
-}
-
-/**
- * @param {Page} page
- * @param {Environment[]} all
- */
-function showPlaces({ environment, address, go }, all) {
-  const own = all.filter(({ project }) => project === environment.project);
-  // Changes go from the left to the right.
-  own.sort((a, b) => Number(a.isProduction) - Number(b.isProduction));
-  if (!find("places").firstChild) {
-    const projects = [...new Set(all.map(({ project }) => project))].map((project) => ({ value: project, label: project }));
-    const choose = select(projects, environment.project, (project) => go(`?${new URLSearchParams({ project })}`), {
-      "aria-label": "Project",
-      "data-key": "project",
-    });
-    const links = own.map((other) => {
-      // The same flag or the same search opens in the other environment.
-      const href = () =>
-        other.address({ ...Object.fromEntries(new URLSearchParams(location.search)), environment: other.name, from: null });
-      const renew = (/** @type {{currentTarget: HTMLAnchorElement}} */ event) => (event.currentTarget.href = href());
-      const properties = {
-        href: other.address({ id: address.get("id") }),
-        onclick: renew,
-        "aria-current": other === environment && "true",
-      };
-      return h("a", properties, other.name, h("span", { class: "count", title: "Unpublished changes" }));
-    });
-    redraw(find("places"), choose, h("nav", { "aria-label": "Environments" }, links));
-    const current = links[own.indexOf(environment)];
-    if (environment.isProduction) current.after(h("span", { class: "real" }, "Real users"));
-    current.scrollIntoView({ block: "nearest", inline: "nearest" });
+  function showAll() {
+    redraw(find("environments"), environmentChoice(page));
+    showDraft();
   }
-  const counts = find("places").querySelectorAll(".count");
-  own.forEach(({ draft }, index) => write(counts[index], draft.size > 0 ? count(draft.size) : ""));
+
+  const review = button("Review and publish", () => openReview(page), { class: "main", "data-key": "review" });
+  redraw(find("draft"), h("p", {}, h("b"), h("small")), review);
+  watch.addEventListener("news", showNews, { signal });
+  session.addEventListener("change", showAll, { signal });
+  for (const other of [environment, ...page.siblings]) other.addEventListener("draft", showDraft, { signal });
+  find("environment").hidden = false;
+  showNews();
+  showAll();
+  find("environments").querySelector("[aria-current]")?.scrollIntoView({ block: "nearest", inline: "nearest" });
 }
 
 /** @param {Page} page */
-function statusOf(page) {
-  const { environment, watch } = page;
+function environmentChoice({ session, environment, address, go }) {
+  const all = session.environmentsOf(environment.project);
+  /** The same flag or the same search opens in the other environment.
+   * @param {string} name */
+  const sameIn = (name) =>
+    environment.address({ ...Object.fromEntries(new URLSearchParams(location.search)), environment: name, from: null });
+  /** @param {Environment} other */
+  const link = (other) => {
+    const onclick = (/** @type {{currentTarget: HTMLAnchorElement}} */ event) => (event.currentTarget.href = sameIn(other.name));
+    const properties = { href: other.address({ id: address.get("id") }), onclick, "aria-current": other === environment && "true" };
+    return h("a", properties, other.name, h("span", { class: "count", title: "Unpublished changes", "data-path": other.path }));
+  };
+  const options = all.map(({ name, draft }) => ({ value: name, label: draft.size > 0 ? `${name} (unpublished changes)` : name }));
+  return [
+    all.length > MAX_LINKS
+      ? select(options, environment.name, (name) => go(sameIn(name)), { "aria-label": "Environment", "data-key": "environment" })
+      : h("nav", { "aria-label": "Environments" }, all.map(link)),
+    environment.isProduction && h("span", { class: "real" }, "Real users"),
+  ];
+}
+
+/** @param {Page} page */
+function statusOf({ environment, watch }) {
   const { release, rollout, regions, queue } = watch.news;
   if (!release) return h("span", {}, "Nothing is published yet");
-  const queued = queue.flatMap(({ ids }) => ids).length;
-  const label = `${count(queued)} queued${queue.some((it) => it.paused) ? ", paused" : ""}`;
-  const waiting = queued > 0 && [" · ", button(label, () => openQueue(page), { class: "bare", "data-key": "queue" })];
+  const label = `${count(queue.length)} pending${queue.some((it) => it.paused) ? ", paused" : ""}`;
+  const waiting = queue.length > 0 && [" · ", h("a", { href: environment.addressIn("pending.html") }, label)];
   if (!rollout) return h("span", {}, `Version ${release.version} by ${person(release.author)}, `, since(release.time_ms), waiting);
   const hasArrived = watch.rollout?.stages.slice(0, watch.rollout.stage).every(hasTarget);
-  const href = `./?${new URLSearchParams({ project: environment.project })}`;
   return h(
     "span",
     { class: "rolling" },
-    h("a", { href }, `Rollout of version ${rollout.version}`),
+    h("a", { href: environment.addressIn("pending.html", { rollout: rollout.version }) }, `Rollout of version ${rollout.version}`),
     regions.length > 0 && ` ${hasArrived ? "has reached" : "is on its way to"} ${list(regions)}`,
     waiting,
   );

@@ -3,13 +3,13 @@
 import { ask } from "../api.js";
 import { person } from "../words.js";
 import { stopOf } from "./changes.js";
-import { button, failure, h, icon, nameOf, oneAtATime, redraw, tag } from "./html.js";
+import { button, failure, h, icon, moment, nameOf, oneAtATime, redraw, tag } from "../html.js";
 import { changedLines, folded } from "./lines.js";
 import { difference } from "./report.js";
 import { openReview } from "./review.js";
 
 /** @import {Subject} from "./subject.js" */
-/** @import {Entry, History, Page} from "./types.js" */
+/** @import {Entry, History, Page} from "../types.js" */
 
 const ENTRIES = 20;
 
@@ -35,16 +35,15 @@ const ORIGINS = {
   rollback: "by a rollback",
   abort: "by an aborted rollout",
   revert: "by a guard's revert",
+  mirror: "by a mirror",
 };
 
-const when = new Intl.DateTimeFormat("en-GB", {
-  day: "numeric",
-  month: "short",
-  year: "numeric",
-  hour: "2-digit",
-  minute: "2-digit",
-  timeZoneName: "short",
-});
+/** Who has made a version, when and how.
+ * @param {Entry} entry */
+export function authorship({ author, time_ms, version, origin = "", is_staged }) {
+  const how = [ORIGINS[origin] && `, ${ORIGINS[origin]}`, is_staged && ", which began a staged rollout"];
+  return h("small", {}, h("b", {}, person(author)), ` · ${moment(time_ms)} · version ${version}`, how);
+}
 
 /** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
 export async function historyTab(page, subject) {
@@ -108,7 +107,7 @@ export async function historyTab(page, subject) {
 /** @type {(page: Page, subject: Subject, entry: Entry, isNewest: boolean) => HTMLElement} */
 function item(page, { id, object, found }, entry, isNewest) {
   const { environment, watch } = page;
-  const { version, previous_version: previous, before, after, change, author, time_ms } = entry;
+  const { version, previous_version: previous, before, after, change } = entry;
   const name = object?.name ?? nameOf(id);
   /** @type {(label: string, title: string, to: number) => HTMLElement} */
   const restore = (label, title, to) => {
@@ -134,8 +133,6 @@ function item(page, { id, object, found }, entry, isNewest) {
     },
     { class: "bare", "aria-expanded": "false", "aria-label": `Difference of version ${version}` },
   );
-  const origin = ORIGINS[entry.origin ?? ""];
-  const stages = entry.is_staged && ", which began a staged rollout";
   const isStop = stopOf(found?.pins)?.version === version;
   const mark = CHANGES[isStop ? "stopped" : (entry.action ?? change)];
   const words =
@@ -160,7 +157,7 @@ function item(page, { id, object, found }, entry, isNewest) {
       {},
       h("p", { class: "words" }, mark && tag(mark.label, mark.tone), words),
       why && h("p", {}, h("q", {}, why)),
-      h("small", {}, h("b", {}, person(author)), ` · ${when.format(time_ms)} · version ${version}`, origin && `, ${origin}`, stages),
+      authorship(entry),
     ),
     h("div", { class: "buttons" }, toggle, way || null),
     diff,

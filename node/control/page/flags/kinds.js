@@ -1,8 +1,8 @@
 // The tabs of the list: one for each kind of flag, one for the segments, and one for the rest.
 
-import { spaced } from "./html.js";
+import { spaced } from "../html.js";
 
-/** @import {Listing} from "./types.js" */
+/** @import {Listing} from "../types.js" */
 /** @typedef {{label: string, role: string, kind: string, count: number}} Tab An empty `kind` stands for all of the role. */
 
 /** The kind that people mean by "flag". It comes first, even if a project has more experiments. */

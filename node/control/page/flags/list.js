@@ -6,20 +6,22 @@ import { count, list, person, several } from "../words.js";
 import { action, stopOf } from "./changes.js";
 import { compareAddress } from "./compare.js";
 import { openCreate } from "./create.js";
-import { audience, button, failure, h, icon, oneAtATime, redraw, select, since, spaced, tag } from "./html.js";
+import { audience, button, failure, h, icon, oneAtATime, redraw, select, since, spaced, tag } from "../html.js";
 import { isPlainFlag, tabsOf } from "./kinds.js";
 import { underWayNote } from "./rollout.js";
 import { ownerNotice } from "./owner.js";
 import { openReview } from "./review.js";
 
 /** @import {Change} from "./changes.js" */
-/** @import {Page, Row} from "./types.js" */
+/** @import {Page, Row} from "../types.js" */
 
 /** More than a large screen shows, and few enough to draw at each key. */
 const ROWS = 50;
 
 /** The most that the node lists at once. */
 const MAX_ROWS = 1_000;
+
+const NO_USE = "No SDK has reported a use to this node. Some SDKs never report.";
 
 /** @type {Record<string, string>} */
 const NONE_YET = {
@@ -36,11 +38,11 @@ export async function listView(page) {
     environment.addEventListener("draft", () => redraw(empty, emptyView(page)), { signal });
     return empty;
   }
-  if (page.session.opaque_formats?.some((name) => name === watch.news.format)) {
+  if (page.session.facts.opaque_formats.some((name) => name === watch.news.format)) {
     watch.addEventListener("version", () => page.go(environment.address()), { signal });
     return fileView(`${environment.project}/${environment.name}`, watch.news.release.version);
   }
-  const canCreate = page.session.formats.some(({ name }) => name === watch.news.format);
+  const canCreate = Boolean(page.session.abilities(watch.news.format));
   /** @type {Record<string, string>} */
   const filters = Object.fromEntries(
     ["search", "role", "kind", "target", "enabled", "order"].map((name) => [name, address.get(name) ?? ""]),
@@ -82,7 +84,9 @@ export async function listView(page) {
     write(found, listing.more ? `${count(rows.length)} of ${count(listing.total)} results${advice}` : several(rows.length, "result"));
     more.hidden = !listing.more || limit === MAX_ROWS;
     const isFiltered = ["search", "target", "enabled"].some((name) => filters[name]);
-    write(nothing, isFiltered ? "Nothing matches. Try fewer words, or another filter." : (NONE_YET[role] ?? ""));
+    const deleted =
+      filters.search && h("a", { href: environment.addressIn("activity.html", { flag: filters.search }) }, "Look for a deleted flag");
+    redraw(nothing, isFiltered ? "Nothing matches. Try fewer words, or another filter." : NONE_YET[role], deleted);
     redraw(problem);
     showRows();
   });
@@ -106,7 +110,6 @@ export async function listView(page) {
           row,
           hasKind,
           change && action(change),
-          change?.active,
           watch.news.regions,
           watch.news.queue,
           underWay(watch.rollout, row.id),
@@ -147,6 +150,7 @@ export async function listView(page) {
       sortable("Name", "name", "ascending"),
       gets,
       sortable("Last change", "", "descending"),
+      h("th", { scope: "col" }, "Last use"),
       h("th", { scope: "col" }, "Active"),
     );
   }
@@ -241,7 +245,7 @@ export async function listView(page) {
   return view;
 }
 
-/** @type {(page: Page, row: Row | Change, ...marks: import("./html.js").Child[]) => HTMLElement} */
+/** @type {(page: Page, row: Row | Change, ...marks: import("../html.js").Child[]) => HTMLElement} */
 function nameCell({ environment }, row, ...marks) {
   const link = h("a", { href: environment.address({ id: row.id }), "data-key": `open ${row.id}` }, h("bdi", {}, row.name));
   const about = "description" in row && row.description && h("small", {}, row.description);
@@ -251,7 +255,7 @@ function nameCell({ environment }, row, ...marks) {
 /** @type {(page: Page, change: Change) => HTMLElement[]} */
 const unpublishedCells = (page, change) => [
   nameCell(page, change, tag(action(change), "odd")),
-  h("td", { role: "cell", class: "empty", colspan: "3" }, "Not published yet"),
+  h("td", { role: "cell", class: "empty", colspan: "4" }, "Not published yet"),
 ];
 
 /** @type {(page: Page, row: Row, hasKind: boolean) => HTMLElement[]} */
@@ -267,13 +271,15 @@ function cells(page, row, hasKind) {
     role: "switch",
     class: "switch",
     // The first click on a switch that differs by region stops the flag, as an incident needs.
-    checked: change?.active ?? (active || differs),
+    checked: active || differs,
     "aria-label": `${name} is active`,
     "data-key": `switch ${id}`,
-    onchange: () => {
-      const isSame = toggle.checked === (active || differs);
-      environment.setChange(id, { id, name, role, version: watch.version, ...change, active: isSame ? undefined : toggle.checked });
-      announce(`${several(environment.draft.size, "unpublished change")}.`);
+    // The switch shows what users get, so it moves only when the change is published.
+    onclick: (event) => {
+      event.preventDefault();
+      const isOn = Boolean(active || differs);
+      const label = isOn ? (role === "segment" ? "Switch off" : "Stop for everybody") : "Switch on";
+      openReview(page, { title: `${label}: ${name}`, changes: [{ id, name, role, version: watch.version, active: !isOn }] });
     },
   });
   const isStopped = Boolean(stopOf(row.pins));
@@ -296,7 +302,8 @@ function cells(page, row, hasKind) {
       isStopped && !differs && tag("Stopped", "bad"),
       row.fault && tag("Fault", "bad"),
       change && tag(action(change), "odd"),
-      isQueued && tag("Queued", "odd"),
+      isQueued && tag("Pending", "odd"),
+      row.needs_stop_value && tag("No safe value"),
     ),
     h(
       "td",
@@ -307,6 +314,11 @@ function cells(page, row, hasKind) {
       pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),
     ),
     h("td", { role: "cell", class: "last" }, last ? [since(last.time_ms), h("small", { title: last.message }, person(last.author))] : "–"),
+    h(
+      "td",
+      { role: "cell", class: "used" },
+      row.last_used_ms ? since(row.last_used_ms) : h("span", { class: "empty", title: NO_USE }, "–"),
+    ),
     h("td", { role: "cell" }, active === null && !differs ? "" : control),
   ];
 }

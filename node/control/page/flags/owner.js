@@ -1,9 +1,8 @@
 // Tells that git or a mirror owns an environment, because an edit on the page then differs from its source.
 
-import { toast } from "./dialog.js";
-import { button, h } from "./html.js";
+import { copyable, h } from "../html.js";
 
-/** @import {Changed, Listing} from "./types.js" */
+/** @import {Changed, Listing} from "../types.js" */
 
 const WORDS = {
   git: ["Git owns this environment. ", "After an edit here, its pipeline is refused until git has the same change."],
@@ -20,14 +19,6 @@ export const ownerNotice = (owner) =>
 export function textsToCommit(changed) {
   return changed.flatMap(({ id, text }) => {
     if (!text) return [];
-    // A page without TLS has no clipboard.
-    const copy = () => navigator.clipboard.writeText(text).then(() => toast(`Copied ${id}.`));
-    return h(
-      "details",
-      {},
-      h("summary", {}, "The text to commit for ", h("bdi", {}, id)),
-      h("pre", { class: "diff", tabindex: "0" }, text),
-      navigator.clipboard && button("Copy", copy),
-    );
+    return h("details", {}, h("summary", {}, "The text to commit for ", h("bdi", {}, id)), copyable(`The text of ${id}`, text));
   });
 }

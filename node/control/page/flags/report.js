@@ -1,27 +1,35 @@
 // The contents of the review: what users get before and after, a refusal, or a conflict.
 
 import { count, duration, list, person, sentence, several } from "../words.js";
+import { waitsFor } from "../pending/state.js";
 import { action } from "./changes.js";
-import { checkbox, h, nameOf, since, tag } from "./html.js";
+import { isSame } from "./merge.js";
+import { checkbox, h, moment, nameOf, since, tag } from "../html.js";
 import { changedLines } from "./lines.js";
 
 /** @import {Change} from "./changes.js" */
-/** @import {Child} from "./html.js" */
-/** @import {Changed, Finding, Outcome, Pin} from "./types.js" */
+/** @import {Child} from "../html.js" */
+/** @import {Changed, Finding, Model, Outcome, Pin} from "../types.js" */
 
 /** Keeps the page responsive after a very large edit. */
 const MAX_DIFF_LINES = 5_000;
 
+/** Whether the regions that the rollout has not reached will get something else than the others.
+ * @type {(outcome: Outcome) => boolean} */
+export const isPartial = ({ changed, warnings }) =>
+  warnings.some(({ rule }) => rule === "stop/waits") || changed.some(({ after, elsewhere }) => elsewhere && elsewhere.after !== after);
+
 /** When users get a change.
  * @type {(outcome: Outcome) => string} */
-export function timing({ blocks_for_ms, rollout, queued, freshness, warnings }) {
+export function timing(outcome) {
+  const { blocks_for_ms, rollout, queued, freshness } = outcome;
   if (freshness?.stale) return "Unknown. It can be published only if a majority of the voters still reach each other.";
+  if (queued?.change && queued.change.waits_for !== "rollout") return `It ${waitsFor(queued.change)}.`;
   if (queued) {
     const begins = queued.begins_in_ms ? `, in ${duration(queued.begins_in_ms)} at the earliest` : "";
     return `It waits in the queue until the rollout of version ${queued.behind_version} is done${begins}.`;
   }
-  if (blocks_for_ms === 0 && warnings.some(({ rule }) => rule === "stop/waits"))
-    return "Each region gets it when the running rollout reaches that region.";
+  if (blocks_for_ms === 0 && isPartial(outcome)) return "Each region gets all of it only when the running rollout reaches that region.";
   if (blocks_for_ms === 0) return `All regions get it immediately.${rollout ? " The running rollout continues with it." : ""}`;
   return `It goes in stages: ${rollout}. Other changes wait for at least ${duration(blocks_for_ms)}.`;
 }
@@ -126,9 +134,26 @@ function placeOf(field = "") {
   return index ? `Rule ${Number(index) + 1}: ` : "";
 }
 
-/** @param {Outcome} outcome */
-export function logistics(outcome) {
+/** Whether the sentences say all that a change does. They leave out descriptions, applications and the inside of values.
+ * @type {(changed: Changed, change?: Change) => boolean} */
+function isTold({ before, after }, change) {
+  const { edit, base } = change ?? {};
+  if (before === after) return false;
+  if (!edit || edit.kind === "delete" || !before) return true;
+  const rest = (/** @type {Model} */ model) => ({ ...model, rules: [], otherwise: null });
+  return edit.kind === "rules" && Boolean(base?.rules && isSame(rest(base.rules), rest(edit.model)));
+}
+
+/** @type {(outcome: Outcome, changes: Change[]) => HTMLElement[]} */
+export function logistics(outcome, changes) {
+  const open = !outcome.changed.every((it) =>
+    isTold(
+      it,
+      changes.find(({ id }) => id === it.id),
+    ),
+  );
   const readers = outcome.targets.map(({ name, keys }) => `${name || "applications that read all flags"} (${several(keys, "SDK key")})`);
+  const ends = outcome.queued?.change?.steps[1]?.not_before_ms;
   const lines = outcome.diff.trimEnd().split("\n");
   return [
     h(
@@ -136,10 +161,11 @@ export function logistics(outcome) {
       { class: "facts" },
       h("dt", {}, "When"),
       h("dd", {}, timing(outcome)),
+      ends ? [h("dt", {}, "Off again"), h("dd", {}, moment(ends))] : null,
       h("dt", {}, "Read by"),
       h("dd", {}, list(readers) || "No SDK key reads it."),
     ),
-    h("details", {}, h("summary", {}, "Difference in JSON"), difference(lines)),
+    h("details", { open }, h("summary", {}, "Difference in JSON"), difference(lines)),
   ];
 }
 

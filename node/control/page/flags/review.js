@@ -1,31 +1,28 @@
 // The review: shows a dry run in words, resolves conflicts, and publishes or queues.
 
-import { commit, isSignedIn, objectsBySwitch, requestId } from "../api.js";
-import { announce, write } from "../dom.js";
+import { commit } from "../commit.js";
+import { openDialog, toast } from "../dialog.js";
+import { announce } from "../dom.js";
+import { button, h, redraw, tag } from "../html.js";
+import { entryCard } from "../pending/entry.js";
 import { askReason } from "../rollout-steps.js";
-import { signIn } from "../sign-in.js";
-import { list, sentence, several, stoppedBy } from "../words.js";
-import { action, isStop, requestBody, stopOf } from "./changes.js";
-import { openDialog, toast } from "./dialog.js";
-import { button, checkbox, h, redraw, tag } from "./html.js";
+import { list, sentence, several } from "../words.js";
+import { action, isNumbered, isStop, requestBody } from "./changes.js";
+import { conflictReport, rebased } from "./conflict.js";
+import { Decision } from "./decision.js";
 import { ownerNotice, textsToCommit } from "./owner.js";
-import { queuedCard } from "./queue.js";
-import { beforeAndAfter, card, changedCard, findingsOf, logistics, refusal, stopWarnings, timing } from "./report.js";
+import { card, changedCard, findingsOf, logistics, refusal, stopWarnings, timing } from "./report.js";
+import { tellResult } from "./result.js";
 import { alsoTakenBack } from "./rollout.js";
 import { stopChoice } from "./safe-value.js";
 
+/** @import {Child} from "../html.js" */
+/** @import {Changed, Finding, Listing, Model, Outcome, Page, Queued, Refusal, Rollout} from "../types.js" */
 /** @import {Change} from "./changes.js" */
-/** @import {Child} from "./html.js" */
-/** @import {Changed, Finding, Listing, Model, Outcome, Page, Queued, Refusal, Rollout} from "./types.js" */
 
 /**
  * Changes that are published apart from the draft.
  * @typedef {{title: string, changes: Change[]}} Plan
- */
-
-/**
- * A request whose outcome is not known yet. The tab keeps it, and sends no other until it is.
- * @typedef {Plan & {body: string}} Sent
  */
 
 /**
@@ -36,14 +33,6 @@ export function openReview(page, plan) {
   new Review(page, plan).begin();
 }
 
-/** Asks again for the outcome of a request from before a reload, or opens the review that the address asks for.
- * @param {Page} page */
-export function resumeInDoubt(page) {
-  const { environment, address } = page;
-  if (address.has("review")) history.replaceState(null, "", environment.address({ id: address.get("id") }));
-  if (environment.recall("sending") || (address.has("review") && environment.draft.size > 0)) openReview(page);
-}
-
 /** For a change that leaves the document as it is.
  * @type {(change: Change) => string} */
 function idleText(change) {
@@ -51,14 +40,14 @@ function idleText(change) {
   return isStop(change) ? "Users get this already. The kill switch keeps it that way." : "This is so already.";
 }
 
-async function becomePublisher() {
-  return (await signIn("Sign in to publish")) && dispatchEvent(new Event("signed-in"));
-}
-
 class Review {
   /** The version that the changes were checked against. */
   #base = 0;
-  #isQueued = false;
+  /** @type {Outcome["queued"]} */
+  #queued = null;
+  /** The objects whose edits were moved onto a colleague's version.
+   * @type {Set<string>} */
+  #moved = new Set();
   /** @type {{again?: boolean, accept?: string[]}} */
   #overrides = {};
   /** Counts checks, because an earlier one may be answered later. */
@@ -74,89 +63,49 @@ class Review {
     const { environment } = page;
     this.page = page;
     this.environment = environment;
-    /** @type {Sent | null} */
-    this.sent = environment.recall("sending");
     this.isDraft = !plan;
-    /** The person has asked for this, and must not take the outcome of the earlier request for its outcome. */
-    this.next = this.sent && plan;
-    this.changes = (this.sent ?? plan)?.changes ?? [...environment.draft.values()];
-    this.title = (this.sent ?? plan)?.title ?? "Review your changes";
-
+    this.changes = plan?.changes ?? [...environment.draft.values()];
     this.report = h("div", { class: "report stack" });
-    // A leader of 0.6.0 stages a stop without this.
-    const urgent = { checked: this.changes.every(isStop), onchange: () => this.check() };
-    this.nowField = checkbox(
-      ["All regions now", h("small", {}, "For emergencies: it skips the stages and the queue, and needs a reason.")],
-      urgent,
-    );
-    this.now = /** @type {HTMLInputElement} */ (this.nowField.firstChild);
-    this.nowField.hidden = !this.now.checked;
-    const keepReason = () => this.isDraft && environment.remember("reason", this.reason.value);
-    const value = this.isDraft ? environment.recall("reason") : "";
-    this.reason = h("input", {
-      value,
-      maxlength: "200",
-      pattern: ".*\\S.*",
-      autocomplete: "off",
-      placeholder: "Your colleagues read it in the history",
-      oninput: keepReason,
-    });
-    this.publish = h("button", { id: "publish", class: "main" });
-    const onsubmit = (/** @type {Event} */ event) => {
-      event.preventDefault();
-      this.submit();
-    };
-    this.form = h(
-      "form",
-      { id: "decision", "aria-label": "Publish", onsubmit },
-      this.nowField,
-      h("label", { class: "field" }, "Reason", this.reason),
-      this.publish,
-    );
-    this.dialog = openDialog(page, this.title, this.report, this.form);
+    const { changes, isDraft } = this;
+    this.decision = new Decision(environment, { changes, isDraft, onChange: () => this.check(), onSubmit: () => this.submit() });
+    this.dialog = openDialog(page, plan?.title ?? "Review your changes", this.report, this.decision.form);
   }
 
   begin() {
     this.show([h("p", { class: "empty" }, "Checking…")]);
-    if (this.sent) this.send(this.sent, true);
-    else this.check();
+    this.check();
   }
 
-  /** @type {(content: (Child | Child[])[], mayPublish?: boolean) => void} */
-  show(content, mayPublish = false) {
+  /** @type {(content: (Child | Child[])[], isReady?: boolean) => void} */
+  show(content, isReady = false) {
     redraw(this.report, ...content);
-    this.form.hidden = Boolean(this.sent) || (!mayPublish && this.nowField.hidden);
-    this.publish.disabled = !mayPublish;
-    write(this.publish, `${this.#isQueued ? "Queue for" : "Publish to"} ${this.environment.name}`);
+    this.decision.show(isReady, this.#queued);
     if (!this.dialog.contains(document.activeElement) || !document.activeElement?.checkVisibility())
       this.dialog.querySelector("h2")?.focus();
   }
 
   /** @type {(text: string, more: object) => object} */
   fields(text, more) {
-    return {
-      message: text,
-      now_reason: this.now.checked ? text : "",
-      reason: this.reason.required ? text : "",
-      ...this.#overrides,
-      ...more,
-    };
+    const { isNow, reason, schedule } = this.decision;
+    return { message: text, now_reason: isNow ? text : "", reason: reason.required ? text : "", ...schedule, ...this.#overrides, ...more };
   }
+
+  signIn = () => this.page.session.signInAgain("Sign in to publish");
 
   /** @type {(changes: Change[], version: number) => Promise<Outcome>} */
   dryRun(changes, version) {
-    return this.environment.dryRun(changes, this.fields("dry run", { based_on_version: version, queue: !this.now.checked }));
+    return this.environment.dryRun(changes, this.fields("dry run", { based_on_version: version, queue: !this.decision.isNow }));
   }
 
   async check() {
     const turn = ++this.#checks;
-    this.publish.disabled = true;
-    this.reason.required = this.now.checked || Object.keys(this.#overrides).length > 0;
+    this.decision.button.disabled = true;
+    this.decision.reason.required = this.decision.isNow || Object.keys(this.#overrides).length > 0;
     try {
       const newest = await this.environment.list({ limit: 1 });
-      const isUrgentStop = this.now.checked && this.changes.every(isStop);
+      const isUrgentStop = this.decision.isNow && this.changes.every(isStop);
       this.#rollout = newest.rollout && !isUrgentStop ? await this.environment.rollout() : null;
-      const queue = newest.rollout && !this.now.checked ? newest.queue : [];
+      const queue = this.decision.isNow ? [] : newest.queue;
       const { outcome, conflict, queued } = await this.compare(newest.release?.version ?? 0, queue);
       if (turn !== this.#checks) return;
       // No change of a colleague holds up a stop.
@@ -222,8 +171,8 @@ class Review {
    * @type {(outcome: Outcome, newest: Listing) => void} */
   showOutcome(outcome, { pins, owner }) {
     const { changed, queued, blocks_for_ms, freshness } = outcome;
-    this.#isQueued = Boolean(queued);
-    if (queued || blocks_for_ms > 0) this.nowField.hidden = false;
+    this.#queued = queued;
+    if ((queued && !this.decision.times.checkVisibility()) || blocks_for_ms > 0) this.decision.offerNow();
     if (outcome.warnings.some(({ rule }) => rule === "queue/undoes")) return this.showUndo();
     const cards = changed.map((it) => {
       const change = this.changes.find(({ id }) => id === it.id);
@@ -255,12 +204,18 @@ class Review {
     const edited = changed.filter(({ id }) => this.changes.some((change) => change.id === id && !isStop(change) && !change.resume));
     this.show(
       [
+        this.#moved.size > 0 &&
+          h(
+            "p",
+            { class: "notice", role: "alert" },
+            `A colleague has changed ${list([...this.#moved])} meanwhile. Their edits stay, and yours are shown on top.`,
+          ),
         queued && this.abortOffer(),
         edited.length > 0 && ownerNotice(owner),
         notice,
         h("ul", { class: "stack" }, cards, idleCards),
         owner === "git" && textsToCommit(edited),
-        changed.length > 0 && logistics(outcome),
+        changed.length > 0 && logistics(outcome, this.changes),
         folded,
       ],
       true,
@@ -280,7 +235,7 @@ class Review {
   /** @type {(model: Model, change: Change, isNeeded: boolean) => Child} */
   valueField(model, change, isNeeded) {
     const { session, watch } = this.page;
-    const abilities = session.formats.find(({ name }) => name === watch.news.format)?.form;
+    const abilities = session.abilities(watch.news.format);
     const choose = (/** @type {string} */ value) => this.replace(change, { ...change, value: value || undefined });
     return abilities && stopChoice({ model, abilities, change, isNeeded }, choose);
   }
@@ -307,7 +262,7 @@ class Review {
       if (isUndo && this.isDraft && this.changes.length === 1) this.environment.setChange(this.changes[0].id, null);
       this.conclude(`The rollout of version ${rollout.version} is aborted.`);
     };
-    const abort = async () => (this.page.session.may_publish || (await becomePublisher())) && askReason(rollout, "abort", onAborted);
+    const abort = async () => (this.environment.rights.may_publish || (await this.signIn())) && askReason(rollout, "abort", onAborted);
     const names = list(carried.map(({ name }) => name)) || "this";
     const ids = carried.map(({ id }) => id);
     return h(
@@ -326,49 +281,38 @@ class Review {
 
   /** The page never queues an undo. Only a switch can go to all regions instead. */
   showUndo() {
-    this.nowField.hidden = this.changes.some(({ edit }) => edit);
+    if (this.changes.some(({ edit }) => edit)) this.decision.nowField.hidden = true;
+    else this.decision.offerNow();
     const cards = this.changes.map((change) => card(change.name, [tag(action(change))], this.discardButton(change)));
     this.show([this.abortOffer(true) ?? button("Check again", () => this.check()), this.isDraft && h("ul", { class: "stack" }, cards)]);
   }
 
   /** @param {Queued} queued */
   showQueued(queued) {
-    this.nowField.hidden = false;
-    this.show([
-      refusal("A flag can have one queued change. Withdraw this one, or wait for it."),
-      queuedCard(this.page, queued, () => this.check()),
-    ]);
+    this.decision.offerNow();
+    const { project, environment } = this.page;
+    const entry = project.pendingIn(environment.name)?.queue.find(({ number }) => number === queued.number) ?? queued;
+    const waiting = entryCard({ project, environment, onDone: () => this.check() }, entry);
+    this.show([refusal("A flag can have one queued change. Remove this one, or wait for it."), waiting]);
   }
 
-  /** @type {(change: Change, findings: Finding[]) => Promise<void>} */
+  /** Edits of different fields need no decision.
+   * @type {(change: Change, findings: Finding[]) => Promise<void>} */
   async showConflict(change, findings) {
-    const onTop = { ...change, version: this.#base };
-    const mine = await this.dryRun([onTop], this.#base).then(
-      ({ changed }) => changed[0],
-      () => null,
-    );
-    const keepsSwitch = change.active === undefined && change.edit?.kind !== "restore" && change.edit?.kind !== "delete";
-    this.nowField.hidden = !this.now.checked;
-    this.show([
-      h(
-        "div",
-        { class: "notice", role: "alert" },
-        h("b", {}, `${change.name} has changed since you saw it.`),
-        findings.map(({ message }) => h("p", {}, h("bdi", {}, message))),
-      ),
-      mine?.before && beforeAndAfter(mine.before, mine.after, ["Theirs", "Yours"]),
-      h(
-        "p",
-        {},
-        `“Take theirs” discards your change. “Put mine on top” replaces theirs${keepsSwitch ? ", and leaves the switch as it is now" : ""}. You review the result before you publish.`,
-      ),
-      h(
-        "div",
-        { class: "buttons" },
-        button("Take theirs", () => this.replace(change, null)),
-        button("Put mine on top", () => this.replace(change, onTop)),
-      ),
-    ]);
+    const found = await this.environment.find(change.id, this.#base);
+    const [mine, theirs] = [rebased(change, found, this.page.session), rebased(change, found, this.page.session, "theirs")];
+    const onTop = mine ? mine.next : { ...change, version: this.#base };
+    if (mine?.conflicts.length === 0) {
+      this.#moved.add(change.name);
+      return this.replace(change, onTop);
+    }
+    const outcome = onTop && (await this.dryRun([onTop], this.#base).catch(() => null));
+    const discarded = isNumbered(change) ? this.changes.filter(({ edit }) => edit?.kind === "copy") : [change];
+    const take = {
+      theirs: () => discarded.forEach((it) => this.replace(it, theirs?.next ?? null)),
+      mine: () => this.replace(change, onTop),
+    };
+    this.show(conflictReport({ change, findings, fields: mine?.conflicts ?? [], preview: outcome?.changed[0] ?? null }, take));
   }
 
   /** The node's messages name options of commands, so the page words the common refusals itself.
@@ -391,20 +335,22 @@ class Review {
     if (mayPublish) text = `The check is not possible now: ${message}. You can stop without it.`;
     else if (message.startsWith("quorum lost")) way = h("a", { href: "../runbooks/quorum-lost.md" }, "Runbook");
     else if (!isCheck && status === 503) text = `Try again, or use the console of another node. This one says: ${message}.`;
+    else if (cause === "approval-needed" && !this.changes.every(isStop))
+      text = `${this.environment.name} needs approvals. ${this.decision.isNow ? "Request one instead of “All regions now”." : "Check again to request one."}`;
     else if (cause === "rollout-running") {
-      text = `${sentence(fact)} ${this.now.checked ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
+      text = `${sentence(fact)} ${this.decision.isNow ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
     } else if (remedies.includes("now")) {
       text = `${sentence(fact)} Publish it separately, or choose “All regions now”.`;
-      this.nowField.hidden = false;
+      this.decision.offerNow();
     } else if (remedies.includes("again")) {
       text = cause === "reverted-before" ? "The same change was rolled out before, and rolled back." : sentence(fact);
       way = goOn({ again: true });
     } else if (remedies.includes("accept")) {
       text = "This change looks like a mistake.";
       way = goOn({ accept: [...(this.#overrides.accept ?? []), ...findings.map(({ rule }) => rule.split("/").at(-1))] });
-    } else if (status === 401 || status === 403) {
+    } else if (status === 403) {
       text = `${text} Your changes are kept.`;
-      way = button("Sign in", async () => (await becomePublisher()) && this.check());
+      way = button("Sign in", async () => (await this.signIn()) && this.check());
     } else if (findings.some(({ field }) => field)) {
       text = "Correct this first.";
       way = null;
@@ -428,108 +374,46 @@ class Review {
   }
 
   async submit() {
-    if (!isSignedIn() && !(await becomePublisher())) return;
-    const body = requestBody(
-      this.changes,
-      this.fields(this.reason.value.trim(), {
-        based_on_version: this.#base,
-        queue: this.#isQueued && !this.now.checked,
-        request_id: requestId(),
-      }),
-    );
-    this.sent = { title: this.title, changes: this.changes, body };
-    this.environment.remember("sending", this.sent);
-    this.send(this.sent, false);
-  }
-
-  /** @type {(sent: Sent, isRepeat: boolean) => Promise<void>} */
-  async send(sent, isRepeat) {
+    const { environment, changes, decision } = this;
+    // The person then sees the review again, under their own rights.
+    if (!environment.rights.may_publish) return void ((await this.signIn()) && this.check());
+    const options = { based_on_version: this.#base, queue: Boolean(this.#queued) && !decision.isNow };
+    const fields = this.fields(decision.reason.value.trim(), options);
+    const ids = this.isDraft ? changes.map(({ id }) => id) : [];
+    const names = changes.length > 3 ? several(changes.length, "flag") : list(changes.map(({ name }) => name));
+    const subject = { what: `Your change of ${names} in ${environment.path}`, draft: { path: environment.path, ids } };
+    const sent_ms = Date.now();
+    // An answer to an earlier check must not offer the button again.
+    this.#checks += 1;
     this.show([h("p", { class: "empty" }, "Publishing…")]);
-    /** @type {{outcome?: Outcome, error?: Refusal}} */
-    const { outcome, error } = await commit(this.environment.route("objects"), sent.body, isRepeat).then(
-      (outcome) => ({ outcome }),
-      (error) => ({ error }),
-    );
-    if (error && !this.dialog.open)
-      toast(
-        error.inDoubt
-          ? "Your change may have been published. The next review asks again."
-          : `Nothing was published. ${sentence(error.message)}`,
+    decision.form.hidden = true;
+    try {
+      /** @type {{answer?: Outcome, version?: number | null}} */
+      const { answer, version } = await commit(
+        environment.route("objects"),
+        (request_id) => requestBody(changes, { ...fields, request_id }),
+        subject,
       );
-    if (error?.inDoubt) {
-      const again = async () => (![401, 403].includes(error.status ?? 0) || (await becomePublisher())) && this.send(sent, true);
-      const text = `${sentence(error.message)} Your change may have been published. Asking again is safe: it is never published twice.`;
-      return this.show([refusal(text), h("div", { class: "buttons" }, button("Ask again", again))]);
-    }
-    this.sent = null;
-    this.environment.remember("sending", null);
-    if (outcome) this.finish(outcome);
-    else if (error?.reason === "object-conflict") this.check();
-    else if (error) this.showRefusal(error, false);
-  }
-
-  /** @param {Outcome} outcome */
-  finish(outcome) {
-    const { environment, changes } = this;
-    const { release, newest_version, queued, blocks_for_ms } = outcome;
-    if (release && !queued) environment.ownVersion = newest_version;
-    for (const change of changes) {
-      // The person may have changed an object again while the answer was on its way.
-      const drafted = environment.draft.get(change.id);
-      if (drafted && (!drafted.edit || JSON.stringify(drafted.edit) === JSON.stringify(change.edit)))
-        environment.setChange(change.id, null);
-    }
-    if (this.isDraft) environment.remember("reason", "");
-    if (queued) return this.conclude(`Queued. ${timing(outcome)}`);
-    const stops = outcome.stops ?? [];
-    if (!release && stops.length > 0) return this.conclude("The flag is stopped. Users get the same as before.");
-    if (!release && outcome.warnings.some(({ rule }) => rule === "stop/waits"))
-      return this.conclude("The flag stays stopped in each region until the running rollout reaches it.");
-    if (!release && changes.some(({ resume }) => resume)) return this.conclude("The flag is resumed. Users get the same as before.");
-    if (!release) return this.conclude("All of this is so already. Nothing was published.");
-    const stopped =
-      changes.every(isStop) &&
-      blocks_for_ms === 0 &&
-      stops.length === changes.length &&
-      `${list(changes.map(({ name }) => name))} ${changes.length > 1 ? "are" : "is"} stopped`;
-    const published = `Version ${release.version} is published to ${environment.name}.`;
-    this.conclude(`${published} ${stopped ? `${stopped}.` : timing(outcome)}`);
-    if (stopped) {
-      environment.arrival(release.version).then(
-        ({ unconfirmed: gap, clients }) =>
-          toast(`${published} ${stopped}${gap ? `, but ${gap}` : " in all regions"}${clients ? `; ${clients}` : ""}.`),
-        () => toast(`${published} ${stopped}, but this node cannot determine which regions have the kill switch.`),
+      environment.dropPublished(ids, sent_ms, answer?.release && !answer.queued ? answer.newest_version : version);
+      this.conclude(
+        answer ? "" : version ? `Version ${version} is published to ${environment.name}.` : "The cluster has accepted your change.",
       );
+      if (answer) tellResult(this.page, changes, answer);
+    } catch (error) {
+      const refused = /** @type {Refusal} */ (error);
+      // The bar at the top of the page then follows the outcome.
+      if (refused.inDoubt || refused.status === 401) this.dialog.close();
+      else if (!this.dialog.open) toast(`Nothing was published. ${sentence(refused.message)}`);
+      else if (refused.reason === "object-conflict") this.check();
+      else this.showRefusal(refused, false);
     }
-    this.stillStopped(outcome).then(
-      (text) => text && toast(`${published} ${text} ${timing(outcome)}`),
-      () => toast(`${published} ${timing(outcome)} The node does not report whether a colleague has stopped a flag meanwhile.`),
-    );
-  }
-
-  /** An edit keeps a stop, also one from after the review, so users may not get what the review has promised.
-   * @param {Outcome} outcome */
-  async stillStopped({ changed, newest_version }) {
-    const isEdit = (/** @type {Change} */ { id, edit, active }) =>
-      edit &&
-      active === undefined &&
-      !["create", "delete"].includes(edit.kind) &&
-      changed.some((it) => it.id === id && !it.switch && (it.before || edit.kind !== "copy"));
-    const edited = new Set(this.changes.filter(isEdit).map(({ id }) => id));
-    if (edited.size === 0) return "";
-    const off = await objectsBySwitch(this.environment.route("objects"), newest_version, false);
-    const [first, ...others] = off.filter(({ id }) => edited.has(id));
-    if (!first) return "";
-    const which = others.length > 0 ? `${first.name} and ${several(others.length, "other flag")} are` : `${first.name} is`;
-    const [state, way] = stopOf(first.pins) ? ["stopped", "resume it"] : ["off", "switch it on"];
-    return `${which} still ${state}${others.length > 0 ? "" : stoppedBy(first)}. Your change reaches no user until you ${way}.`;
   }
 
   /** @param {string} text */
   conclude(text) {
     this.dialog.close();
-    toast(text);
+    if (text) toast(text);
     this.page.watch.poll();
-    if (this.next) openReview(this.page, this.next);
+    this.page.project.poll();
   }
 }

@@ -1,12 +1,12 @@
-// The running rollout on the flags page: where it is, why it waits, and the abort that stands for an undo.
+// The running rollout beside the flags: where it is, why it waits, and the abort that stands for an undo.
 
 import { find, mark, write, writeWithCode } from "../dom.js";
 import { summary, underWay } from "../rollout-state.js";
 import { showSteps } from "../rollout-steps.js";
 import { count, list, sentence } from "../words.js";
-import { h, nameOf } from "./html.js";
+import { h, nameOf } from "../html.js";
 
-/** @import {Page, Rollout} from "./types.js" */
+/** @import {Page, Rollout} from "../types.js" */
 
 /** More names would hide the button. */
 const MAX_NAMED = 8;
@@ -19,7 +19,7 @@ export function underWayNote(rollout, id) {
 
 /** Shows above each view why the rollout does not move.
  * @param {Page} page */
-export function showWait({ session, watch: { news, rollout, rolloutError } }) {
+export function showWait({ environment, watch: { news, rollout, rolloutError } }) {
   const unknown = rolloutError && { text: "state unknown", why: sentence(rolloutError.message), tone: "bad" };
   const state = news.rollout && (unknown ?? (rollout && summary(rollout)));
   const place = find("rollout");
@@ -28,7 +28,7 @@ export function showWait({ session, watch: { news, rollout, rolloutError } }) {
   mark(place, "tone", state.tone);
   write(place.querySelector("b"), `Rollout of version ${news.rollout?.version}: ${state.text}.`);
   writeWithCode(place.querySelector("span"), state.why);
-  if (rollout) showSteps(place.querySelector(".buttons"), rollout, session.may_publish && state.tone !== "bad");
+  if (rollout) showSteps(place.querySelector(".buttons"), rollout, state.tone === "bad" ? undefined : environment.rights);
 }
 
 /** What an abort takes back besides these objects.

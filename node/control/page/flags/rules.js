@@ -1,13 +1,13 @@
 // The form for the rules of a flag or a segment. Each key goes into the draft, and the node answers with its sentences.
 
 import { write } from "../dom.js";
-import { action, shareOf } from "./changes.js";
+import { action, shareOf, UNNUMBERED } from "./changes.js";
 import { blankCondition, conditionLine, customPart } from "./condition.js";
 import { detailsPanel, variantOptions } from "./details.js";
-import { button, byKey, failure, h, icon, iconButton, redraw, select, showProblems } from "./html.js";
+import { button, byKey, failure, h, icon, iconButton, redraw, select, showProblems } from "../html.js";
 
 /** @import {Subject} from "./subject.js" */
-/** @import {Abilities, Model, Page, Part, Rule} from "./types.js" */
+/** @import {Abilities, Model, Page, Part, Rule} from "../types.js" */
 
 /**
  * @typedef {object} Form
@@ -24,13 +24,13 @@ const MAX_SEGMENTS = 1_000;
 /** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
 export async function rulesForm({ environment, session, watch }, subject) {
   const listed = await environment.list({ role: "segment", limit: MAX_SEGMENTS });
-  const abilities = session.formats.find(({ name }) => name === (watch.news.format ?? subject.change?.format))?.form;
+  const abilities = session.abilities(watch.news.format ?? subject.change?.format);
   const drafted = [...environment.draft.values()].filter(
     ({ id, role }) => role === "segment" && !listed.objects.some((it) => it.id === id),
   );
   const segments = [...listed.objects, ...drafted]
     .filter(({ id }) => id !== subject.id)
-    .map(({ id, name }) => ({ value: id, label: name }));
+    .map(({ id, name }) => ({ value: id.startsWith(UNNUMBERED) ? name : id, label: name }));
   const fields = h("fieldset", { id: "rules", class: "stack", "aria-label": "Rules" });
   const others = h("div", { class: "stack" });
 
@@ -81,13 +81,30 @@ export async function rulesForm({ environment, session, watch }, subject) {
     const sentences = [...(said?.rules.map(({ sentence }) => sentence) ?? []), said?.otherwise_sentence];
     const places = fields.querySelectorAll(".rule .said");
     places.forEach((place, index) => write(place, (said?.rules.length === places.length && sentences[index]) || ""));
-    redraw(others, showProblems(fields, subject.problems).map(failure));
+    redraw(
+      others,
+      showProblems(
+        fields,
+        subject.problems.map((problem) => atValue(problem, subject.change)),
+      ).map(failure),
+    );
   }
 
   subject.addEventListener("replaced", begin);
   subject.addEventListener("checked", showChecked);
   begin();
   return h("div", { class: "stack" }, others, fields);
+}
+
+/** A schema's error names a variant, or the place that gives a value. The form has the field of that value.
+ * @type {(problem: Subject["problems"][0], change: Subject["change"]) => Subject["problems"][0]} */
+function atValue(problem, change) {
+  const { rule, field = "" } = problem;
+  if (rule !== "schema/mismatch" || !change?.edit || !("model" in change.edit)) return problem;
+  const { variants, rules, otherwise } = change.edit.model;
+  const given = field === "otherwise" ? otherwise : rules.find((_, index) => field === `rules[${index}]`)?.gives;
+  const index = variants.findIndex(({ name }) => name === given || field === `variants.${name}`);
+  return index < 0 ? problem : { ...problem, field: `variants[${index}].value` };
 }
 
 /** @param {Form} form */

@@ -1,10 +1,10 @@
 // Asks which value a stop gives, for a flag that is not an ordinary boolean.
 
-import { h, select } from "./html.js";
+import { h, select } from "../html.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Form} from "./rules.js" */
-/** @import {Abilities, Model} from "./types.js" */
+/** @import {Abilities, Model} from "../types.js" */
 
 /** A longer value would widen the dialog. */
 const MAX_LABEL_CHARS = 60;

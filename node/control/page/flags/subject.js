@@ -1,9 +1,10 @@
 // The open object: what is published, and what the node says about the person's change of it.
 
-import { oneAtATime } from "./html.js";
+import { oneAtATime } from "../html.js";
+import { rebased } from "./conflict.js";
 
 /** @import {Edit} from "./changes.js" */
-/** @import {Changed, Finding, Found, Page, Refusal} from "./types.js" */
+/** @import {Changed, Finding, Found, Page, Refusal} from "../types.js" */
 
 /** The node checks an edit after this pause in the typing. */
 const TYPING_PAUSE_MS = 250;
@@ -16,7 +17,7 @@ export class Subject extends EventTarget {
    * @type {Changed | null} */
   preview = null;
   /** Why the change cannot be published.
-   * @type {{field?: string, message: string}[]} */
+   * @type {{rule?: string, field?: string, message: string}[]} */
   problems = [];
   /** @type {Finding[]} */
   warnings = [];
@@ -29,16 +30,17 @@ export class Subject extends EventTarget {
    * @param {Page} page
    * @param {string} id
    */
-  constructor({ environment, watch, signal }, id) {
+  constructor({ session, environment, watch, signal }, id) {
     super();
+    this.session = session;
     this.environment = environment;
     this.watch = watch;
     this.id = id;
     let edit = this.change?.edit;
     const onDraft = () => {
-      // Another part of the page has discarded or published the edit.
-      if (edit && !this.change?.edit && !this.#isEditing) {
-        this.#isPublished = environment.ownVersion > (this.found?.release.version ?? 0);
+      // The edit was discarded, published, or moved onto a colleague's version.
+      if (edit && edit !== this.change?.edit && !this.#isEditing) {
+        this.#isPublished = !this.change && environment.ownVersion > (this.found?.release.version ?? 0);
         if (!this.#isPublished) this.dispatchEvent(new Event("replaced"));
       }
       edit = this.change?.edit;
@@ -63,6 +65,17 @@ export class Subject extends EventTarget {
     this.found = await this.environment.find(this.id);
     if (!this.change?.edit && (this.#isPublished || this.object?.digest !== before)) this.dispatchEvent(new Event("replaced"));
     this.#isPublished = false;
+    const { change, found } = this;
+    // An open review sends the changes that it has shown, and moves them itself.
+    if (
+      change?.base &&
+      found?.object?.text !== change.base.text &&
+      change.version < (found?.release.version ?? 0) &&
+      !document.querySelector("#decision")
+    ) {
+      const moved = rebased(change, found, this.session);
+      if (moved?.conflicts.length === 0) this.environment.setChange(this.id, moved.next);
+    }
     await this.check();
   });
 
@@ -73,9 +86,10 @@ export class Subject extends EventTarget {
   setEdit(edit) {
     const { id, change, object, found } = this;
     const version = this.#isPublished ? this.environment.ownVersion : (found?.release.version ?? 0);
-    const begun = { id, name: object?.name ?? id, role: object?.role ?? "other", ...change, version };
+    const base = object && !this.#isPublished ? { rules: object.rules, text: object.text } : undefined;
+    const begun = { id, name: object?.name ?? id, role: object?.role ?? "other", version, base };
     this.#isEditing = true;
-    this.environment.setChange(id, { ...(change?.edit ? change : begun), edit });
+    this.environment.setChange(id, { ...(change ?? begun), edit });
     this.#isEditing = false;
   }
 

@@ -5,11 +5,11 @@ import { each } from "../dom.js";
 import { sentence } from "../words.js";
 import { requestBody, SETTINGS } from "./changes.js";
 import { countryCode } from "./countries.js";
-import { button, failure, h, icon, oneAtATime, redraw } from "./html.js";
+import { button, failure, h, icon, oneAtATime, redraw } from "../html.js";
 import { attributeLabel, COUNTRY, countryList } from "./values.js";
 
 /** @import {Subject} from "./subject.js" */
-/** @import {Alternative, Page, Trial} from "./types.js" */
+/** @import {Alternative, Page, Trial} from "../types.js" */
 
 /** @type {Record<string, string>} */
 const EXAMPLES = { boolean: "true or false", version: "Like 2.4.0", time: "Like 2027-01-31T09:00:00Z" };
@@ -45,11 +45,12 @@ export async function trialPanel(page, subject) {
       .filter(([, value]) => value.trim())
       .map(([name, value]) => [name, name === COUNTRY ? countryCode(value) : value.trim()]);
     const changes = subject.problems.length > 0 ? [] : environment.changesFor(subject.id);
-    const asked = JSON.stringify({ id: subject.id, context: Object.fromEntries(given) });
+    const asked = JSON.stringify({ id: subject.preview?.stored_id ?? subject.id, context: Object.fromEntries(given) });
     const body = changes.length > 0 ? `${asked.slice(0, -1)},"changes":${requestBody(changes)}}` : asked;
     try {
       /** @type {{published: Trial | null, changed: Trial | null}} */
-      const { published, changed } = subject.object || changes.length > 0 ? await ask(environment.route("evaluate"), { body }) : {};
+      const { published, changed } =
+        subject.object || (subject.change && changes.length > 0) ? await ask(environment.route("evaluate"), { body }) : {};
       const read = new Map([published, changed].flatMap((trial) => trial?.attributes ?? []).map((it) => [it.name, it]));
       const id = [...read.values()].find(({ kind }) => kind === "id")?.name;
       const attributes = [...read.values()].map((it) => ({

@@ -1,9 +1,9 @@
 // Fields for the values of attributes: a list of chips, and suggestions of countries.
 
 import { countries, countryCode } from "./countries.js";
-import { h, iconButton, redraw, spaced } from "./html.js";
+import { h, iconButton, redraw, spaced } from "../html.js";
 
-/** @import {Properties} from "./html.js" */
+/** @import {Properties} from "../html.js" */
 
 /** The model of rules has this name for the country in every format. */
 export const COUNTRY = "country";

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::HeaderMap;
-use meridian_model::credential::{Role, Scope};
+use meridian_model::credential::{ApprovalRight, Role, Scope};
 use meridian_model::{EnvironmentRef, KeyHash, KeyId, Name, Outcome, RequestId};
 use meridian_proto::config::Freshness;
 use meridian_replication::Handle;
@@ -140,6 +140,12 @@ impl Caller {
     pub(crate) fn sees_named(&self, project: &Name, environment: &str) -> bool {
         let named = |environment| EnvironmentRef { project: project.clone(), environment };
         self.sees(project) || environment.parse().is_ok_and(|name| self.sees_environment(&named(name)))
+    }
+
+    /// Whether the caller, if they may publish there, may also approve the changes of others.
+    pub(crate) fn is_approver(&self, at: &EnvironmentRef) -> bool {
+        let token = self.operator.token();
+        token.may_in(Role::Admin, at) || token.narrowing.approvals == ApprovalRight::Approves
     }
 
     pub(crate) fn access(&self) -> &Arc<Access> {

@@ -87,6 +87,12 @@ pub(super) async fn pass_check(
     Ok(PassCheckResponse::default())
 }
 
+/// The running rollout, as this node knows it.
+pub(crate) fn running(caller: &Caller, at: &EnvironmentRef) -> Result<Option<admin::Rollout>, Status> {
+    let directory = &caller.view()?.directory;
+    Ok(directory.running_rollout(at).map(|rollout| wire::rollout(directory, at, rollout)))
+}
+
 /// What this node's view adds to the answer to a step, which the leader may have given.
 pub(crate) fn additions_to(caller: &Caller, answer: &admin::Rollout) -> Option<RolloutAdditions> {
     let at = EnvironmentRef::parse(&answer.project, &answer.environment).ok()?;

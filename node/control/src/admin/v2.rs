@@ -8,6 +8,7 @@ use super::caller::Caller;
 use super::{Admin, Call, fleet, keys, rollout};
 use crate::status;
 
+pub(crate) mod activity;
 mod changes;
 mod cluster;
 mod compare;
@@ -20,7 +21,7 @@ mod mirrors;
 mod moment;
 mod objects;
 mod projects;
-mod queue;
+pub(crate) mod queue;
 mod schemas;
 pub(super) mod tokens;
 mod try_user;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use meridian_api::rollouts::DescribedRollout;
 use meridian_api::views;
-use meridian_model::{EnvironmentRef, Name, Role};
+use meridian_model::Name;
 use meridian_proto::admin::diagnosis::Severity;
 use meridian_proto::admin::rollout::State;
 use meridian_proto::admin::{Diagnosis, ListRolloutsRequest, Rollout, TailEventsResponse};
@@ -19,9 +19,6 @@ use crate::admin::cluster::visible_status;
 use crate::admin::rollout::list::{rollouts, running_rollouts};
 use crate::admin::traffic::visible_traffic;
 
-/// Further projects are not listed, but open by name.
-const MAX_LISTED_PROJECTS: usize = 500;
-
 /// What changed last, as far as an operator reads it at a glance.
 const MAX_SHOWN_RELEASES: usize = 10;
 
@@ -29,13 +26,6 @@ const MAX_SHOWN_RELEASES: usize = 10;
 pub(super) fn first_project(caller: &Caller) -> Option<Name> {
     let view = caller.view().ok()?;
     view.directory.projects().map(|(name, _)| name).find(|name| caller.sees_within(name)).cloned()
-}
-
-pub(super) fn projects_json(caller: &Caller) -> Value {
-    let view = caller.handle().catalog().view();
-    let seen = view.directory.projects().map(|(name, _)| name).filter(|name| caller.sees_within(name));
-    let names: Vec<&str> = seen.take(MAX_LISTED_PROJECTS + 1).map(Name::as_str).collect();
-    json!({ "names": names[..names.len().min(MAX_LISTED_PROJECTS)], "are_more": names.len() > MAX_LISTED_PROJECTS })
 }
 
 /// Environments with their newest releases, and the rollouts that led to those.
@@ -70,14 +60,7 @@ pub(super) async fn overview_json(caller: &Caller) -> Value {
     let directory = &caller.handle().catalog().view().directory;
     let running = directory.running_rollouts().map(|(at, _)| at).filter(|at| caller.sees_environment(at));
     let described = running_rollouts(caller, directory, running.cloned().collect()).await;
-    let rollouts = DescribedRollout::all(&described).filter_map(|rollout| {
-        let at = EnvironmentRef::parse(&rollout.base.project, &rollout.base.environment).ok()?;
-        Some(json!({
-            "project": at.project.as_str(), "environment": at.environment.as_str(),
-            "may_publish": caller.operator.token().may_in(Role::Publisher, &at),
-            "rollout": views::Rollout::from(rollout),
-        }))
-    });
+    let rollouts: Vec<_> = DescribedRollout::all(&described).map(views::Rollout::from).collect();
     let seen = directory.environments().filter(|(at, _)| caller.sees_environment(at));
     let mut newest: Vec<_> =
         seen.filter_map(|(at, found)| Some((at, directory.release(at, found.head)?))).collect();
@@ -88,12 +71,11 @@ pub(super) async fn overview_json(caller: &Caller) -> Value {
             "author": release.author, "message": release.message, "time_ms": release.time_ms,
         })
     });
-    json!({ "rollouts": rollouts.collect::<Value>(), "releases": releases.collect::<Value>() })
+    json!({ "rollouts": rollouts, "releases": releases.collect::<Value>() })
 }
 
 /// Adds the version of each environment that a node serves.
 pub(super) fn project_json(
-    caller: &Caller,
     project: &Name,
     environments: Vec<Value>,
     served: BTreeMap<u64, Vec<ServedVersion>>,
@@ -105,7 +87,6 @@ pub(super) fn project_json(
         served.into_iter().map(|(node, served)| (node, by_environment(served))).collect();
     json!({
         "name": project.as_str(), "environments": environments, "served": served,
-        "may_publish": caller.operator.token().may_within(Role::Publisher, project),
     })
 }
 

@@ -1,17 +1,16 @@
 //! The admin calls of one HTTP request. They run the handlers of gRPC, with the same rights and audit.
 
+use std::time::Duration;
+
 use axum::http::{Extensions, HeaderMap};
-use futures::future::BoxFuture;
-use meridian_client::{Client, Secret};
-use meridian_flags::rules;
-use meridian_model::{Format, Role};
+use futures::future::{BoxFuture, Either};
+use meridian_client::{Answer, Client, Outcome, Secret};
+use meridian_model::Role;
 use meridian_proto::admin::admin_service_server::AdminService as AdminV1;
 use meridian_proto::admin::*;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
 use meridian_proto::admin_v2::{
-    Abort, AmendRequest, CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest,
-    DescribeObjectsResponse, HistoryRequest, HistoryResponse, Mode, SignOutRequest, TryUserRequest,
-    TryUserResponse, WriteRequest, WriteResponse, write_request,
+    Abort, AmendRequest, Mode, SignOutRequest, WriteRequest, WriteResponse, write_request,
 };
 use meridian_proto::reason;
 use meridian_serve::auth;
@@ -21,7 +20,7 @@ use serde_json::{Value, json};
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 
-use super::{Caller, Console, forward};
+use super::{Caller, Console, Inner, forward};
 use crate::admin::Admin;
 use crate::admin::permission::{AdminRequest, Permission};
 use crate::status;
@@ -34,6 +33,12 @@ const MAX_SESSIONS_PER_TOKEN: usize = 6;
 
 /// For the tokens of one project. It leaves capacity for the aborts of other projects.
 const MAX_SESSIONS_PER_PROJECT: usize = 8;
+
+/// Several round trips to the leader.
+const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Names the person whom the page has shown as its operator. All tabs share the cookie of a sign-in, so it can be another's by now.
+const PRINCIPAL: &str = "meridian-principal";
 
 type Method<'a, T, R> = fn(&'a Admin, Request<T>) -> BoxFuture<'a, Result<Response<R>, Status>>;
 
@@ -70,6 +75,7 @@ impl Console {
         scope: Option<&str>,
     ) -> Result<Session, Status> {
         let token = Secret::from(auth::bearer(&headers).unwrap_or_default());
+        let principal = headers.get(PRINCIPAL).cloned();
         let request = self.authenticate(headers, extensions, role).await?;
         let extensions = request.extensions().clone();
         let scopes = scope.map(|scope| [scope.to_owned()]);
@@ -77,6 +83,11 @@ impl Console {
             scopes.as_ref().map_or(Permission::Somewhere(role), |it| Permission::Scopes(role, it));
         let (caller, _) = self.0.admin.admit(request.map(|()| permission)).await?;
         self.check_origin(&extensions)?;
+        if principal.is_some_and(|principal| principal != caller.operator.token().principal()) {
+            return Err(Status::permission_denied(
+                "another person has signed in to this browser: reload the page",
+            ));
+        }
         let limits =
             holders(&caller.operator, [MAX_SESSIONS_PER_TOKEN, MAX_SESSIONS_PER_PROJECT, MAX_SESSIONS]);
         let limits = limits
@@ -106,56 +117,43 @@ impl Console {
 }
 
 impl Session {
-    /// The operator, and the environments that they may read.
-    pub fn describe(&self) -> Result<Value, Status> {
-        let (view, token) = (self.caller.view()?, self.caller.operator.token());
-        let projects =
-            view.directory.projects().map(|(name, _)| name).filter(|name| self.caller.sees_within(name));
-        let environments: Vec<String> = projects
-            .flat_map(|name| view.directory.environments_of(name))
-            .filter(|(at, _)| self.caller.sees_environment(at))
-            .map(|(at, _)| at.to_string())
-            .collect();
-        let formats = Format::ALL.into_iter().filter_map(|format| {
-            Some(json!({ "name": format.as_str(), "title": format.description(), "form": rules::abilities(format)? }))
-        });
-        let opaque = Format::KNOWN.iter().filter(|format| format.is_opaque()).map(|format| format.as_str());
-        Ok(json!({
-            "operator": token.name, "may_publish": token.role.includes(Role::Publisher), "environments": environments,
-            "formats": formats.collect::<Value>(), "opaque_formats": opaque.collect::<Value>(),
-        }))
-    }
-
-    pub async fn describe_objects(
-        &self,
-        asked: DescribeObjectsRequest,
-    ) -> Result<DescribeObjectsResponse, Status> {
-        self.call(AdminV2::describe_objects, asked).await
-    }
-
-    pub async fn references(&self, asked: ListReferencesRequest) -> Result<ListReferencesResponse, Status> {
-        self.call(AdminV1::list_references, asked).await
-    }
-
-    pub async fn history(&self, asked: HistoryRequest) -> Result<HistoryResponse, Status> {
-        self.call(AdminV2::history, asked).await
-    }
-
-    pub async fn compare_objects(
-        &self,
-        asked: CompareObjectsRequest,
-    ) -> Result<CompareObjectsResponse, Status> {
-        self.call(AdminV2::compare_objects, asked).await
-    }
-
-    pub async fn try_user(&self, asked: TryUserRequest) -> Result<TryUserResponse, Status> {
-        self.call(AdminV2::try_user, asked).await
-    }
-
     /// Runs a method of an admin service on this node.
     pub(crate) async fn call<'a, T, R>(&'a self, method: Method<'a, T, R>, asked: T) -> Result<R, Status> {
         let request = Request::from_parts(MetadataMap::new(), self.extensions.clone(), asked);
         method(&self.console.0.admin, request).await.map(Response::into_inner)
+    }
+
+    /// Makes a change on this node if it leads, and otherwise as a client of the leader.
+    pub(crate) async fn change<'a, T: Clone, Here, There>(
+        &'a self,
+        here: Method<'a, T, Here>,
+        there: fn(&Client, T) -> Answer<'_, There>,
+        asked: T,
+    ) -> Result<Either<Here, There>, Status> {
+        match self.call(here, asked.clone()).await {
+            Err(status) if status.code() == Code::Unavailable => {
+                forward::call(there(&self.leader().await?, asked)).await.map(Either::Right)
+            }
+            answer => answer.map(Either::Left),
+        }
+    }
+
+    /// Lets the page's next request to this node see a change that the leader has made.
+    pub(crate) async fn catch_up(&self) {
+        let _ = self.caller.handle().barrier(CATCH_UP_TIMEOUT).await;
+    }
+
+    /// Where SDKs reach this node.
+    pub(crate) fn addresses(&self) -> Value {
+        let (handle, Inner { listen, tls, .. }) = (self.caller.handle(), &*self.console.0);
+        let own = handle.members().into_iter().find(|listed| listed.node_id == handle.node_id());
+        let address = own.map(|listed| listed.member.grpc_address).unwrap_or_default();
+        json!({
+            "host": address.rsplit_once(':').map_or("localhost", |(host, _)| host),
+            "grpc_port": listen.sdk_grpc.unwrap_or(listen.grpc).port(),
+            "http_port": listen.http.port(),
+            "is_tls": tls.tls.is_some(),
+        })
     }
 
     /// Runs a dry run on this node, because an onlooker has no token to pass on.
@@ -190,41 +188,43 @@ impl Session {
         let options = write.options.get_or_insert_default();
         options.reason = asked.reason;
         options.automatic = true;
-        let answer = match self.call(AdminV2::write, write.clone()).await {
-            Err(status) if status.code() == Code::Unavailable => {
-                forward::call(self.leader().await?.write(write)).await
-            }
-            answer => answer,
-        };
-        Ok(Some(answer?.ignored).filter(|why| !why.is_empty()))
+        let ignored = self.change(AdminV2::write, Client::write, write).await?.into_inner().ignored;
+        Ok(Some(ignored).filter(|why| !why.is_empty()))
     }
 
     pub async fn change_rollout(&self, asked: ChangeRolloutRequest) -> Result<Rollout, Status> {
-        match self.call(AdminV1::change_rollout, asked.clone()).await {
-            Err(status) if status.code() == Code::Unavailable => {
-                forward::call(self.leader().await?.change_rollout(asked)).await
-            }
-            answer => Ok(answer?.rollout.unwrap_or_default()),
-        }
+        Ok(match self.change(AdminV1::change_rollout, Client::change_rollout, asked).await? {
+            Either::Left(response) => response.rollout.unwrap_or_default(),
+            Either::Right(rollout) => rollout,
+        })
     }
 
     pub async fn amend(&self, asked: AmendRequest) -> Result<(), Status> {
-        match self.call(AdminV2::amend, asked.clone()).await {
-            Err(status) if status.code() == Code::Unavailable => {
-                forward::call(self.leader().await?.amend(asked)).await.map(drop)
-            }
-            answer => answer.map(drop),
-        }
+        self.change(AdminV2::amend, Client::amend, asked).await.map(drop)
     }
 
     pub async fn sign_out(&self) -> Result<(), Status> {
-        let asked = SignOutRequest::default();
-        match self.call(AdminV2::sign_out, asked.clone()).await {
-            Err(status) if status.code() == Code::Unavailable => {
-                forward::call(self.leader().await?.sign_out(asked)).await.map(drop)
-            }
-            answer => answer.map(drop),
+        self.change(AdminV2::sign_out, Client::sign_out, SignOutRequest::default()).await.map(drop)
+    }
+
+    /// The version that a request has made, or 0 for another change. `None` if it was not made, and then it never will be.
+    pub(crate) async fn settle(&self, request_id: &str) -> Result<Option<u64>, Status> {
+        fn there(client: &Client, asked: GetOutcomeRequest) -> Answer<'_, Outcome> {
+            Box::pin(async move { client.outcome(&asked.request_id, asked.settle).await })
         }
+        for request_id in meridian_client::request_ids(request_id) {
+            match self
+                .change(AdminV1::get_outcome, there, GetOutcomeRequest { request_id, settle: true })
+                .await?
+            {
+                Either::Left(it) if it.state() == get_outcome_response::State::Done => {
+                    return Ok(Some(it.version));
+                }
+                Either::Right(Outcome::Done { version, .. }) => return Ok(Some(version)),
+                Either::Left(_) | Either::Right(_) => {}
+            }
+        }
+        Ok(None)
     }
 
     /// Whether no rollout runs in the environment.

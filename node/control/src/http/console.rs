@@ -1,4 +1,4 @@
-//! Serves the console: a web page about the cluster, and one for flags.
+//! Serves the console, the web application for flags and the cluster.
 //!
 //! Its files are embedded and public. Its data comes as server-sent events, which [`crate::console`]
 //! authorizes. Connections close after each response and streams are few, so that health probes and scrapers
@@ -13,17 +13,18 @@ use axum::http::header::CACHE_CONTROL;
 use axum::http::{Extensions, HeaderMap};
 use axum::response::sse::{Event, Sse};
 use axum::response::{IntoResponse, Redirect, Response};
-use axum::routing::get;
+use axum::routing::{get, post};
 use axum::{Router, middleware};
 use futures::stream;
 use meridian_model::Role;
+use serde::Deserialize;
 use tokio::runtime;
 use tonic::Status;
 
 pub use super::gateway::Source;
 
 use super::gateway::{self, CONNECTION_CLOSE, http_status, refused};
-use super::{objects, pending, rollout, sign_in};
+use super::{activity, objects, pending, rollout, settings, sign_in};
 use crate::console::{Message, Page};
 
 /// For the listener of the console alone. A browser holds up to six for a moment.
@@ -38,12 +39,15 @@ pub fn to_console() -> Redirect {
 pub fn routes() -> Router<Source> {
     Router::new()
         .merge(files::routes())
+        .merge(activity::routes())
         .merge(objects::routes())
         .merge(pending::routes())
         .merge(rollout::routes())
+        .merge(settings::routes())
         .merge(sign_in::routes())
         .route("/console", get(|| async { to_console() }))
         .route("/console/session", get(session))
+        .route("/console/outcome", post(outcome))
         .route("/console/events", get(|source, headers, from| events(source, headers, from, None)))
         .route(
             "/console/events/{project}",
@@ -56,6 +60,23 @@ async fn session(State(source): State<Source>, request: Request) -> Response {
     let served = source.serve(request, Role::Reader, None, |session, _| async move {
         let described = session.describe()?;
         gateway::respond(move || described).await
+    });
+    served.await
+}
+
+/// Settles a change whose answer the page has lost, as `meridian outcome --settle` does.
+async fn outcome(State(source): State<Source>, request: Request) -> Response {
+    #[derive(Deserialize)]
+    struct Asked {
+        request_id: String,
+    }
+    let served = source.serve(request, Role::Publisher, None, |session, body| async move {
+        let Asked { request_id } =
+            gateway::read(body, 1 << 10, |bytes| serde_json::from_slice(bytes)).await?;
+        let version = session.settle(&request_id).await?;
+        session.catch_up().await;
+        gateway::respond(move || serde_json::json!({ "is_done": version.is_some(), "version": version }))
+            .await
     });
     served.await
 }

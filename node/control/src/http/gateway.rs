@@ -14,16 +14,17 @@ use axum::http::header::{CACHE_CONTROL, CONNECTION, HOST, X_CONTENT_TYPE_OPTIONS
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, HeaderName, StatusCode};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{MethodFilter, MethodRouter, on};
+use axum::routing::{MethodFilter, MethodRouter, get, on};
 use http_body_util::{BodyExt as _, LengthLimitError, Limited};
 use meridian_api::views::FindingView;
 use meridian_flags::findings::rule;
-use meridian_model::Role;
+use meridian_model::{Name, Role};
 use meridian_proto::admin::Finding;
 use meridian_proto::reason;
 use meridian_proto::text;
 use meridian_replication::platform::offload;
 use meridian_serve::auth;
+use meridian_serve::grpc::lookup;
 use meridian_serve::http::refusal::Refusal;
 use serde_json::{Value, json};
 use tokio::runtime;
@@ -130,6 +131,19 @@ where
     })
 }
 
+/// Serves a path that ends with `{project}`. The handler leaves out the environments that the sender may not read.
+pub(super) fn in_project<F>(handle: fn(Session, Name, Query) -> F) -> MethodRouter<Source>
+where
+    F: Future<Output = Result<Response, Status>> + Send + 'static,
+{
+    get(move |source: State<Source>, Path(project): Path<String>, request: Request| async move {
+        let query = Query::of(&request);
+        let call =
+            move |session, _| async move { handle(session, lookup::name("project", &project)?, query).await };
+        source.serve(request, Role::Reader, None, call).await
+    })
+}
+
 /// The parameters in the address of a request.
 pub(super) struct Query(Vec<(String, String)>);
 
@@ -209,10 +223,10 @@ pub(super) fn refused(status: &Status) -> Response {
     ([CONNECTION_CLOSE], Refusal::with_body(code, status.message().to_owned(), body)).into_response()
 }
 
-/// A fault in the rules of a flag has its object and its field, so that a form can show it there.
+/// A fault in the rules or the values of a flag has its object and its field, so that a form can show it there.
 fn finding(finding: Finding) -> Value {
     let mut json = json!(FindingView::from(finding.clone()));
-    if finding.rule == rule::OBJECTS_RULES
+    if [rule::OBJECTS_RULES, rule::SCHEMA_MISMATCH].contains(&&*finding.rule)
         && let Some((id, field)) = finding.path.rsplit_once('#')
     {
         json["id"] = id.into();

@@ -161,7 +161,7 @@ async fn evaluate(call: Call) -> Result<Response, Status> {
 }
 
 /// As an item of `meridian flag history`, with the part of the message that the operator wrote.
-fn history_entry(entry: HistoryEntry) -> Value {
+pub(super) fn history_entry(entry: HistoryEntry) -> Value {
     let is_of_objects = entry.origin() == Origin::Objects;
     let entry = views::Entry::from(entry);
     let message = entry.release.message.as_str();

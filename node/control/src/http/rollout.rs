@@ -4,6 +4,7 @@
 
 mod alert;
 mod pass;
+mod seen;
 mod stop;
 
 use axum::Router;
@@ -21,6 +22,7 @@ use serde_json::{Value, json};
 use tonic::Status;
 
 use self::alert::{Alert, MAX_BODY_BYTES};
+use self::seen::Seen;
 use super::gateway::{self, Call, Query, Source, in_environment};
 use crate::admin::rollout::{additions_to, undone_by_abort};
 
@@ -37,6 +39,7 @@ struct Step {
     version: u64,
     stage: u32,
     request_id: String,
+    seen: Option<Seen>,
 }
 
 async fn change(call: Call) -> Result<Response, Status> {
@@ -45,7 +48,7 @@ async fn change(call: Call) -> Result<Response, Status> {
     query
         .finish("action, and reason and version with it; action=stop has id and value instead of version, and action=pass has check and id")?;
     let is_webhook = webhook.is_some();
-    let Step { action, reason, version, stage, request_id } = match webhook {
+    let Step { action, reason, version, stage, request_id, seen } = match webhook {
         None => gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice::<Step>(bytes)).await?,
         Some(Webhook { effect, reason }) => match (effect, Alert::read(body, reason).await) {
             (_, Err(why)) => return gateway::respond(move || json!({ "ignored": why })).await,
@@ -65,15 +68,22 @@ async fn change(call: Call) -> Result<Response, Status> {
                 let answer = Box::pin(pass::pass(&session, project, environment, asked)).await?;
                 return gateway::respond(move || answer).await;
             }
-            (Effect::Rollout { action, version }, Ok(Alert { reason, .. })) => {
-                Step { action, reason, version, stage: 0, request_id: uuid::Uuid::new_v4().to_string() }
-            }
+            (Effect::Rollout { action, version }, Ok(Alert { reason, .. })) => Step {
+                action,
+                reason,
+                version,
+                request_id: uuid::Uuid::new_v4().to_string(),
+                ..Step::default()
+            },
         },
     };
     let action = Action::from_str_name(&format!("ACTION_{}", action.to_uppercase()));
     let unknown = "action is missing or unknown: use pause, resume, advance or abort";
     let action = action.ok_or_else(|| Status::invalid_argument(unknown))?.into();
     let asked = ChangeRolloutRequest { project, environment, action, reason, version, stage, request_id };
+    if let Some(seen) = seen {
+        seen.check(&session.caller, &asked).await?;
+    }
     let mut ignored = Ok(None);
     if is_webhook && asked.action() == Action::Abort {
         ignored = session.abort_unless_mitigation(asked.clone()).await;

@@ -364,12 +364,10 @@ fn kind_name(kind: Option<KeyKind>) -> &'static str {
     }
 }
 
-/// Chooses the prefix of a public key. Only Statsig's SDKs mind it, so an environment without a release gets theirs.
 async fn public_kind(client: &Client, project: String, environment: String) -> Kind {
     let asked = ListReleasesRequest { project, environment, limit: 1, ..Default::default() };
     let newest = client.releases(asked).await.ok().and_then(|mut page| page.releases.pop());
-    let format = newest.and_then(|release| Format::from_proto(release.format));
-    if format.is_none_or(Format::has_client_keys) { Kind::ClientKey } else { Kind::PublicKey }
+    Kind::public(newest.and_then(|release| Format::from_proto(release.format)))
 }
 
 fn listed(keys: Vec<WithLastUse<ListedKey>>) -> impl View {

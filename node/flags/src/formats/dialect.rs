@@ -44,16 +44,18 @@ pub(crate) struct Dialect {
 pub(crate) struct Placed {
     /// Continues a sentence, as in ` in the variant "large"`. Empty for the only value.
     pub(crate) place: String,
+    /// The same for a form, as in `variants.large` or `rules[0]`.
+    pub(crate) field: String,
     pub(crate) value: Value,
 }
 
 impl Placed {
     pub(crate) fn only(value: Value) -> Vec<Self> {
-        vec![Self { place: String::new(), value }]
+        vec![Self { place: String::new(), field: String::new(), value }]
     }
 
     pub(super) fn in_variant(name: &str, value: Value) -> Self {
-        Self { place: format!(" in the variant {name:?}"), value }
+        Self { place: format!(" in the variant {name:?}"), field: format!("variants.{name}"), value }
     }
 }
 

@@ -3,7 +3,8 @@
 use std::sync::Arc;
 
 use meridian_model::facts::ChangedIds;
-use meridian_model::{EnvironmentRef, Shown, Version};
+use meridian_model::queue::QueuedChange;
+use meridian_model::{EnvironmentRef, Version};
 use tonic::Status;
 
 use crate::admin::caller::Caller;
@@ -28,16 +29,11 @@ pub(crate) async fn carried(
     Ok(objects.changes(Some(&*old), &new, indexes).await?)
 }
 
-/// What the queued change that has this object would do to the newest document.
+/// What a queued change would do to the newest document.
 pub(crate) async fn preview_queued(
     caller: &Caller,
     at: &EnvironmentRef,
-    id: &str,
+    change: &QueuedChange,
 ) -> Result<Receipt, Status> {
-    let view = caller.view()?;
-    let queued =
-        view.directory.queue(at).find(|(_, change)| change.objects.iter().any(|object| *object.id == *id));
-    let (_, change) = queued
-        .ok_or_else(|| Status::not_found(format!("{} has no change in the queue of {at}", Shown(id))))?;
-    Ok(caller.shared.writes.preview_queued(&view, &caller.sender(), at, change).await?)
+    Ok(caller.shared.writes.preview_queued(&*caller.view()?, &caller.sender(), at, change).await?)
 }

@@ -29,10 +29,11 @@ const MAX_COMPARED_BYTES: u64 = 8 << 20;
 const MAX_UNASKED_BYTES: u64 = 256 << 10;
 
 /// More do not fit into a row or a message.
-const MAX_DESCRIPTIONS: usize = 5;
+pub(super) const MAX_DESCRIPTIONS: usize = 5;
 
-/// What one page may still compare.
-struct Budget {
+/// What one page has compared.
+#[derive(Default)]
+pub(super) struct Budget {
     comparisons: usize,
     bytes: u64,
     /// The last release that fitted.
@@ -41,7 +42,7 @@ struct Budget {
 
 impl Budget {
     /// A release takes once, so that each page gets past its first release.
-    fn take(&mut self, release: &Release) -> bool {
+    pub(super) fn take(&mut self, release: &Release) -> bool {
         let has_capacity = self.comparisons < MAX_COMPARISONS && self.bytes < MAX_COMPARED_BYTES;
         if has_capacity && self.admitted != Some(release.version) {
             self.comparisons += 1;
@@ -92,7 +93,7 @@ pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<
         None => Some(Subject::Name(request.object.clone())),
     };
     let end = if request.before_version == 0 { Version::MAX } else { request.before_version };
-    let mut budget = Budget { comparisons: 0, bytes: 0, admitted: None };
+    let mut budget = Budget::default();
     for release in directory.releases(&at, 0..end).rev().collect::<Vec<_>>() {
         let changes = Changes::of(caller, directory, &at, release);
         let listed = match &subject {

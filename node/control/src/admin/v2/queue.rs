@@ -6,12 +6,11 @@ use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::{Id, Index, ObjectError};
 use meridian_flags::{rules, stop_values};
 use meridian_model::command::PendingChange;
-use meridian_model::credential::ApprovalRight;
 use meridian_model::pin::names;
 use meridian_model::queue::plan::{Approval, MAX_AHEAD_MS, MAX_STEPS, Ramp, Start, Step, Wait};
 use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Refusal, Role, Shown};
+use meridian_model::{EnvironmentRef, Refusal, Shown};
 use meridian_proto::{admin_v2 as pb, reason};
 use meridian_replication::failpoint::planted;
 use meridian_serve::grpc::lookup;
@@ -64,7 +63,7 @@ pub(super) fn timing(given: pb::Timing) -> Result<Timing, Status> {
     Ok(timing)
 }
 
-pub(super) fn entry(directory: &Directory, number: u64, change: &QueuedChange) -> pb::QueuedChange {
+pub(crate) fn entry(directory: &Directory, number: u64, change: &QueuedChange) -> pb::QueuedChange {
     let plan = &change.plan;
     let mut message = pb::QueuedChange::default();
     message.number = number;
@@ -153,7 +152,7 @@ fn consequence(old: &Index, new: &Index, id: &Id) -> pb::Consequence {
 
 pub(super) fn approve(caller: &Caller, at: &EnvironmentRef, number: u64) -> Result<PendingChange, Status> {
     let principal = caller.operator.token().principal();
-    if !is_approver(caller, at) {
+    if !caller.is_approver(at) {
         Err(Status::permission_denied(format!(
             "this takes an admin of {at}, or a publisher whose token has --approver"
         )))
@@ -183,7 +182,7 @@ pub(super) fn removal(
             return Err(Status::invalid_argument(text));
         } else if words.contains(&number.to_string())
             && directory.needs_approvals(at)
-            && !is_approver(caller, at)
+            && !caller.is_approver(at)
         {
             return Err(because(
                 Code::FailedPrecondition,
@@ -193,11 +192,6 @@ pub(super) fn removal(
         }
     }
     Ok(words)
-}
-
-fn is_approver(caller: &Caller, at: &EnvironmentRef) -> bool {
-    let token = caller.operator.token();
-    token.may_in(Role::Admin, at) || token.narrowing.approvals == ApprovalRight::Approves
 }
 
 /// With approvals on, one publisher can stop only a flag that has a known safe value.
@@ -234,7 +228,7 @@ pub(super) async fn set_approvals(
     Ok(PendingChange::SetApprovals(asked.is_on))
 }
 
-fn find<'a>(
+pub(crate) fn find<'a>(
     directory: &'a Directory,
     at: &EnvironmentRef,
     number: u64,

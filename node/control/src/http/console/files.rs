@@ -31,6 +31,10 @@ static EMBEDDED: &[(&str, &str)] = include!(concat!(env!("OUT_DIR"), "/console.r
 const POLICY: &str = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; \
                       base-uri 'none'; form-action 'none'; frame-ancestors 'none'; require-trusted-types-for 'script'";
 
+/// The one page of the application, and the addresses at which it shows its places.
+const APPLICATION: &str = "console.html";
+const PLACES: [&str; 5] = ["", "flags.html", "pending.html", "activity.html", "settings.html"];
+
 const REVALIDATE: &str = "no-cache";
 const KEEP: &str = "max-age=31536000, immutable";
 
@@ -48,10 +52,10 @@ pub(super) fn routes<S: Clone + Send + Sync + 'static>() -> Router<S> {
         serve(&name, if build == *BUILD { KEEP } else { REVALIDATE }, &headers)
     };
     let mut router = Router::new().route("/console/files/{build}/{*name}", get(of_build));
-    for &(name, _) in EMBEDDED {
-        let path = format!("/console/{}", if name == "console.html" { "" } else { name });
+    let others = EMBEDDED.iter().filter(|(name, _)| *name != APPLICATION).map(|&(name, _)| (name, name));
+    for (path, name) in PLACES.map(|place| (place, APPLICATION)).into_iter().chain(others) {
         let plain = move |headers: HeaderMap| async move { serve(name, REVALIDATE, &headers) };
-        router = router.route(&path, get(plain));
+        router = router.route(&format!("/console/{path}"), get(plain));
     }
     router
 }

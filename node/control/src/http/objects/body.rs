@@ -39,6 +39,8 @@ struct ChangeBody {
     request_id: String,
     now_reason: String,
     queue: bool,
+    not_before_ms: u64,
+    until_ms: u64,
     accept: Vec<String>,
     reason: String,
     again: bool,
@@ -73,6 +75,10 @@ pub(super) fn write(bytes: &[u8]) -> serde_json::Result<WriteRequest> {
     options.accept = accepted.map(str::to_owned).collect();
     if body.queue && !is_now {
         options.set_when_busy(WhenBusy::Queue);
+    }
+    if body.not_before_ms > 0 || body.until_ms > 0 {
+        let timing = options.timing.insert(Default::default());
+        (timing.not_before_ms, timing.until_ms) = (body.not_before_ms, body.until_ms);
     }
     Ok(request)
 }

@@ -4,6 +4,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use meridian_api::views;
+use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
 use meridian_proto::admin_v2::options::Pace;
 use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{Edit, HistoryRequest, Objects, WhenBusy, WriteRequest};
@@ -71,7 +72,8 @@ async fn last_resume_ms(session: &Session, flag: &Flag) -> Option<u64> {
     asked.project.clone_from(&flag.project);
     asked.environment.clone_from(&flag.environment);
     asked.object.clone_from(&flag.id);
-    let entries = tokio::time::timeout(PATIENCE, session.history(asked)).await.ok()?.ok()?.entries;
+    let entries =
+        tokio::time::timeout(PATIENCE, session.call(AdminV2::history, asked)).await.ok()?.ok()?.entries;
     let mut switches = entries.into_iter().filter(|entry| ["on", "off"].contains(&entry.change.as_str()));
     let resume = switches.next().filter(|last| last.change == "on")?;
     switches.next().and(resume.release).map(|release| release.time_ms)

@@ -1,7 +1,7 @@
 // The small parts of which the views are made. A text always stays text.
 
-import { draw, make } from "../dom.js";
-import { date, escaped, sentence } from "../words.js";
+import { announce, draw, make } from "./dom.js";
+import { date, escaped, sentence } from "./words.js";
 
 /** @typedef {Node | string | false | null | undefined} Child */
 /** @typedef {Record<string, string | boolean | null | undefined | ((event: any) => void)>} Properties */
@@ -93,6 +93,22 @@ export const checkbox = (label, properties) =>
 /** @type {(text: string, tone?: string) => HTMLElement} */
 export const tag = (text, tone = "") => h("span", { class: `tag ${tone}` }, text);
 
+/** @type {(environment: {name: string, isProduction: boolean}) => HTMLElement} */
+export const environmentTag = ({ name, isProduction }) => tag(name, isProduction ? "production" : "");
+
+/** A text with a button that copies it. A page without TLS has no clipboard, so there the button selects it.
+ * @type {(label: string, text: string) => HTMLElement} */
+export function copyable(label, text) {
+  const shown = h("pre", { tabindex: "0", role: "group", "aria-label": label }, text);
+  const copy = async () => {
+    getSelection()?.selectAllChildren(shown);
+    await navigator.clipboard?.writeText(text);
+    announce(navigator.clipboard ? "Copied." : "Selected.");
+  };
+  const verb = navigator.clipboard ? "Copy" : "Select";
+  return h("div", { class: "copyable" }, shown, button(verb, copy, { "aria-label": `${verb}: ${label}` }));
+}
+
 /** The node's sentence about who gets what, with a dot for how many users that is.
  * @type {(row: {summary: string, reach?: string | null}) => HTMLElement} */
 export const audience = ({ summary, reach }) => h("span", { class: "audience", "data-reach": reach }, h("bdi", {}, summary));
@@ -106,6 +122,19 @@ export const spaced = (name) => name.replaceAll("_", " ");
 /** An id without its type. A mere number keeps it, as in "segment 3".
  * @type {(id: string) => string} */
 export const nameOf = (id) => (/^\w+\/\d+$/.test(id) ? id.replace("/", " ") : id.slice(id.indexOf("/") + 1));
+
+const when = new Intl.DateTimeFormat("en-GB", {
+  day: "numeric",
+  month: "short",
+  year: "numeric",
+  hour: "2-digit",
+  minute: "2-digit",
+  timeZoneName: "short",
+});
+
+/** A time with its zone, because colleagues elsewhere read the same page.
+ * @type {(time_ms: number) => string} */
+export const moment = (time_ms) => when.format(time_ms);
 
 /** How long ago something was, with the exact time as its title.
  * @type {(time_ms: number) => HTMLElement} */

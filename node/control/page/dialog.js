@@ -1,6 +1,6 @@
 // Dialogs and messages. Each dialog names its environment, and says when the node's answers are old.
 
-import { announce, find, write } from "../dom.js";
+import { announce, find, write } from "./dom.js";
 import { h, iconButton, redraw } from "./html.js";
 
 /** @import {Child} from "./html.js" */
@@ -10,11 +10,11 @@ import { h, iconButton, redraw } from "./html.js";
 const TOAST_MS = 12_000;
 
 /**
- * @param {Page} page
+ * @param {{environment: Page["environment"], watch: EventTarget & {doubt: string}}} page
  * @param {string} title
  * @param {...Child} content
  */
-export function openDialog({ environment, watch, signal }, title, ...content) {
+export function openDialog({ environment, watch }, title, ...content) {
   const opener = document.activeElement;
   const doubt = h("p", { id: "dialog-doubt", class: "doubt" }, watch.doubt);
   const band = h(
@@ -27,7 +27,7 @@ export function openDialog({ environment, watch, signal }, title, ...content) {
   const status = h("p", { class: "unseen", role: "status" });
   const dialog = h(
     "dialog",
-    { class: "sheet", "aria-labelledby": heading.id, "aria-describedby": doubt.id },
+    { class: "sheet", "data-production": environment.isProduction, "aria-labelledby": heading.id, "aria-describedby": doubt.id },
     band,
     doubt,
     heading,
@@ -36,7 +36,6 @@ export function openDialog({ environment, watch, signal }, title, ...content) {
   );
   const showDoubt = () => write(doubt, watch.doubt);
   watch.addEventListener("news", showDoubt);
-  signal.addEventListener("abort", () => dialog.close());
   dialog.addEventListener("close", () => {
     watch.removeEventListener("news", showDoubt);
     dialog.remove();
@@ -50,12 +49,13 @@ export function openDialog({ environment, watch, signal }, title, ...content) {
 /**
  * Shows a result above the page, so that no row moves under the pointer.
  * @param {string} text
+ * @param {HTMLElement} [link]
  */
-export function toast(text) {
+export function toast(text, link) {
   const message = h(
     "div",
     { class: "toast" },
-    h("p", {}, text),
+    h("p", {}, text, link),
     iconButton("close", "Dismiss", () => message.remove()),
   );
   redraw(find("toasts"), message);

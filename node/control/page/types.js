@@ -4,15 +4,52 @@
  * @typedef {{version: number, author: string, message: string, time_ms: number}} Release
  * @typedef {{stale: boolean, age_ms: number | null, text: string}} Freshness
  * @typedef {{id: string, cause: string, version: number, by: string, reason: string, time_ms: number, text: string, gives?: string, ends_with?: number | null}} Pin
- * @typedef {{ids: string[], by: string, message: string, time_ms: number, paused: boolean, ticket: string}} Queued
  * @typedef {{path: string, rule: string, message: string, id?: string, field?: string}} Finding
  * @typedef {Error & {status?: number, reason?: string, fact?: string, remedies?: string[], findings?: Finding[], inDoubt?: boolean}} Refusal
- * @typedef {object} Session
+ */
+
+/**
+ * @typedef {object} SessionFacts
  * @property {string} operator
- * @property {boolean} may_publish
- * @property {string[]} environments
+ * @property {string} principal Stays the same when the person signs in again, or rotates their token.
+ * @property {boolean} may_administer The whole cluster.
+ * @property {{name: string, may_administer: boolean, environments: Rights[]}[]} projects
  * @property {{name: string, form: Abilities}[]} formats
- * @property {string[]} [opaque_formats] Their documents have no objects.
+ * @property {string[]} opaque_formats Their documents have no objects.
+ * @typedef {{name: string} & Record<"needs_approvals" | "may_publish" | "may_override" | "may_approve" | "may_administer", boolean>} Rights
+ */
+
+/**
+ * @typedef {object} Queued
+ * @property {number} number
+ * @property {string[]} ids
+ * @property {string} by
+ * @property {boolean} [is_own]
+ * @property {string} message
+ * @property {number} time_ms
+ * @property {boolean} paused
+ * @property {"rollout" | "resume" | "approval" | "time" | "bake" | "check"} waits_for
+ * @property {number | null} wait_ends_ms
+ * @property {string | null} why It is paused or was dropped.
+ * @property {string | null} approved_by
+ * @property {string} overrides
+ * @property {number} steps_done
+ * @property {{not_before_ms: number | null, changes: {description: string, before: string, after: string}[]}[]} steps
+ * @property {{shares: number[], bake_ms: number, check: string | null} | null} ramp
+ * @typedef {{name: string, version: number, rollout: number | null, newest_stop: number | null, queue: Queued[], dropped: Queued[]}} Pending
+ * @typedef {{environments: Pending[], freshness: Freshness}} ProjectNews
+ */
+
+/**
+ * `unconfirmed` names the nodes and edges that may not have a version, and `clients` counts. Each is null if there are none.
+ * @typedef {{verdict: string, unconfirmed: string | null, clients: string | null, is_counting: boolean}} Arrival
+ */
+
+/**
+ * @typedef {{id: string, prefix: string, label: string, kind: string, targets: string[], created_at_ms: number, expires_at_ms: number | null, last_used_at_ms: number | null}} Key
+ * @typedef {{host: string, grpc_port: number, http_port: number, is_tls: boolean}} Addresses
+ * @typedef {{keys: Key[], missing_nodes: number[], addresses: Addresses}} Keys
+ * @typedef {{project: string, environment: string, by: string, reason: string, time_ms: number, kept_until_ms: number}} Deleted
  */
 
 /**
@@ -27,6 +64,8 @@
  * @property {string} description
  * @property {boolean | null} enabled Null if the object has no switch.
  * @property {boolean} stopped
+ * @property {boolean} needs_stop_value
+ * @property {number} [last_used_ms]
  * @property {string | null} fault Why nodes cannot evaluate it.
  * @property {boolean | null} elsewhere The switch in the regions that a rollout has not reached, if it differs.
  * @property {string[]} targets
@@ -55,6 +94,7 @@
 
 /**
  * @typedef {object} Found
+ * @property {string} format
  * @property {Release} release
  * @property {(Row & {text: string, rules: Model | null, nested?: string[]}) | null} object Null for a target or an ID list, which has only references.
  * @property {{from: string, to: string}[]} to_it
@@ -115,6 +155,7 @@
 /**
  * @typedef {object} Changed
  * @property {string} id
+ * @property {string} [stored_id] Set if `id` is that of a draft.
  * @property {string} effect
  * @property {string} before
  * @property {string} after
@@ -139,11 +180,12 @@
  * @property {number} blocks_for_ms
  * @property {string} rollout
  * @property {Freshness} freshness
- * @property {{behind_version: number, others: number, begins_in_ms: number | null} | null} [queued]
+ * @property {{behind_version: number, others: number, begins_in_ms: number | null, change: Queued | null} | null} [queued]
  */
 
 /**
  * @typedef {Release & {change: string, action?: string, is_staged?: boolean, operator_message: string, reason?: string, origin?: string, before?: string, after?: string, previous_version?: number}} Entry
+ * @typedef {Entry & {environment: string, objects: {id: string, change: string}[], descriptions?: string[], changed_total?: number}} Activity
  * @typedef {{entries: Entry[], next_before: number | null, oldest_version: number}} History
  */
 
@@ -183,13 +225,18 @@
 
 /** @typedef {Pick<Trial, "outcome" | "value" | "gets" | "because"> & {fractional_hash: string, providers: string}} Alternative */
 
-/** @typedef {{regions: string[], target: number, serves: number | null, nodes: number | null, result: string, bake_ms: number}} Stage */
+/** @typedef {{regions: string[], target: number, serves: number | null, nodes: number | null, clients: number | null, updated_clients: number | null, result: string, bake_ms: number}} Stage */
 
 /**
  * @typedef {object} Rollout
  * @property {string} project
  * @property {string} environment
  * @property {number} version
+ * @property {number} newest_version
+ * @property {number} from_version
+ * @property {string} author
+ * @property {string} message
+ * @property {string} policy
  * @property {string} state
  * @property {number} stage From 1.
  * @property {Stage[]} stages
@@ -201,20 +248,30 @@
  * @property {string} hold
  * @property {string} dry_run
  * @property {boolean} stands_still The node reaches no leader, so `hold` is unknown.
- * @property {string[]} [carries] The first ids of the objects that it changes. Only the flags page has them.
+ * @property {string[]} [carries] The first ids of the objects that it changes. The cluster's messages lack them.
  * @property {number} [carries_total]
  */
 
 /**
- * What a view gets from the page.
- * @typedef {object} Page
- * @property {Session} session
- * @property {import("./environment.js").Environment} environment
- * @property {import("./environment.js").Environment[]} siblings The other environments of the project.
- * @property {import("./watch.js").Watch} watch
+ * What a place gets from the router.
+ * @typedef {object} Visit
+ * @property {import("./session.js").Session} session
+ * @property {import("./project-watch.js").ProjectWatch | null} project
  * @property {URLSearchParams} address
  * @property {AbortSignal} signal Aborts when the person leaves the view.
  * @property {(address: string) => Promise<void>} go
+ * @typedef {Visit & {project: import("./project-watch.js").ProjectWatch}} ProjectVisit
+ */
+
+/**
+ * What a place returns. `where` goes into the tab's title, and `watch` is the source of the view if that is not the project.
+ * @typedef {{view: HTMLElement, where?: string, watch?: import("./flags/watch.js").Watch, onShown?: () => void}} Shown
+ */
+
+/**
+ * What a view of flags gets. `siblings` are the other environments of the project.
+ * @typedef {import("./flags/environment.js").Environment} Environment
+ * @typedef {ProjectVisit & {environment: Environment, siblings: Environment[], watch: import("./flags/watch.js").Watch}} Page
  */
 
 export {};

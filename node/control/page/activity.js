@@ -1,0 +1,142 @@
+// The place Activity: who changed what and when, in all environments of a project. The search is in the address.
+
+import { ask, withQuery } from "./api.js";
+import { announce } from "./dom.js";
+import { authorship } from "./flags/history.js";
+import { button, environmentTag, failure, h, nameOf, redraw, select } from "./html.js";
+import { count, several } from "./words.js";
+
+/** @import {Parameters} from "./api.js" */
+/** @import {Session} from "./session.js" */
+/** @import {Activity, ProjectVisit, Shown} from "./types.js" */
+
+const FILTERS = ["environment", "flag", "author", "message", "since", "until"];
+
+/** A page of the node can be short or empty, so the view asks on until it has so many rows. */
+const ROWS = 25;
+
+/** The node searches after this pause in the typing. */
+const TYPING_PAUSE_MS = 200;
+
+const MINUTE_MS = 60_000;
+
+/** @type {(project: string, parameters: Parameters) => Promise<{rows: Activity[], next: string | null}>} */
+export const searchActivity = (project, parameters) => ask(withQuery(`activity/${encodeURIComponent(project)}`, parameters));
+
+/** @type {(session: Session, project: string, row: Activity) => HTMLElement} */
+export function activityItem(session, project, row) {
+  const { objects, descriptions = [], changed_total = 0, previous_version, reason, operator_message } = row;
+  const environment = session.at(`${project}/${row.environment}`);
+  const addressOf = (/** @type {Parameters} */ more) => withQuery("flags.html", { project, environment: row.environment, ...more });
+  const lines = objects.map(({ id, change }, index) => {
+    const restore = { class: "button", href: addressOf({ id, restore: previous_version }), "aria-label": `Restore ${nameOf(id)}` };
+    const link = h("a", { href: addressOf({ id, tab: "history" }) }, h("bdi", {}, descriptions[index]));
+    return h("p", { class: "described" }, link, change === "deleted" && previous_version !== undefined && h("a", restore, "Restore"));
+  });
+  const others = changed_total - objects.length;
+  const why = reason || operator_message;
+  return h(
+    "li",
+    {},
+    h(
+      "div",
+      {},
+      lines.length > 0 ? lines : h("p", { class: "described" }, "A new version of the document"),
+      others > 0 && objects.length > 0 && h("p", { class: "empty" }, `and ${count(others)} more`),
+      why && h("p", {}, h("q", {}, why)),
+      authorship(row),
+    ),
+    h("div", {}, environmentTag(environment ?? { name: row.environment, isProduction: false })),
+  );
+}
+
+/** The value of a field for a local time, from an address that has UTC.
+ * @param {string} utc */
+function localTime(utc) {
+  const time = new Date(utc);
+  return Number.isNaN(time.getTime()) ? "" : new Date(time.getTime() - time.getTimezoneOffset() * MINUTE_MS).toISOString().slice(0, 16);
+}
+
+/** @type {(visit: ProjectVisit) => Promise<Shown>} */
+export async function activityPlace({ session, project, address, signal }) {
+  const filters = Object.fromEntries(FILTERS.map((name) => [name, address.get(name) ?? ""]));
+  const list = h("ol", { class: "history", "aria-label": "Activity" });
+  const foot = h("div", { class: "row foot" });
+  /** Counts searches, because an earlier one may be answered later. */
+  let searches = 0;
+  let isPaged = false;
+  let typing = 0;
+
+  /**
+   * Resolves when the node's first page is shown.
+   * @param {string | null} from Null begins at the newest version.
+   * @param {number} wanted The number of rows at which it stops asking.
+   */
+  async function load(from = null, wanted = ROWS) {
+    const turn = ++searches;
+    const { since, until, ...texts } = filters;
+    const times = { since_ms: Date.parse(since), until_ms: Date.parse(until) + MINUTE_MS - 1 };
+    const page = await searchActivity(project.name, { ...texts, ...times, from }).catch((/** @type {Error} */ error) => error);
+    if (turn !== searches || signal.aborted) return;
+    if (page instanceof Error) return redraw(foot, failure(page));
+    if (!from) list.replaceChildren();
+    list.append(...page.rows.map((row) => activityItem(session, project.name, row)));
+    const shown = list.children.length;
+    isPaged = wanted > ROWS;
+    const older = { tabindex: "-1", "data-key": "older" };
+    if (page.next && shown < wanted) {
+      redraw(foot, h("small", older, "Searching older versions…"));
+      return void load(page.next, wanted);
+    }
+    const none = FILTERS.some((name) => filters[name])
+      ? "Nothing matches in the versions that are kept."
+      : "Nothing has been published yet.";
+    const end = shown > 0 ? h("small", older, "There are no older changes.") : h("p", { class: "blank" }, none);
+    redraw(foot, page.next ? button("Show older changes", () => load(page.next, shown + ROWS), { "data-key": "older" }) : end);
+    announce(`${several(shown, "change")}.`);
+  }
+
+  /** @type {(name: string, value: string) => void} */
+  function filter(name, value) {
+    filters[name] = value;
+    history.replaceState(null, "", withQuery("activity.html", { project: project.name, ...filters }));
+    clearTimeout(typing);
+    typing = setTimeout(() => load(), TYPING_PAUSE_MS);
+  }
+  /** @type {(name: string, label: string) => HTMLElement} */
+  const text = (name, label) => {
+    const oninput = () => filter(name, input.value.trim());
+    const input = h("input", { type: "search", value: filters[name], autocomplete: "off", spellcheck: "false", oninput });
+    return h("label", { class: "field" }, label, input);
+  };
+  /** @type {(name: string, label: string) => HTMLElement} */
+  const time = (name, label) => {
+    const oninput = () => filter(name, input.value && new Date(input.value).toISOString());
+    const input = h("input", { type: "datetime-local", value: localTime(filters[name]), oninput });
+    return h("label", { class: "field" }, label, input);
+  };
+  const environments = [
+    { value: "", label: "All" },
+    ...session.environmentsOf(project.name).map(({ name }) => ({ value: name, label: name })),
+  ];
+  const environment = select(environments, filters.environment, (name) => filter("environment", name), {});
+  const fields = [
+    text("flag", "Flag"),
+    text("author", "Author"),
+    text("message", "Message"),
+    h("label", { class: "field" }, "Environment", environment),
+  ];
+  const form = h("div", { class: "activity-filters", role: "search" }, fields, time("since", "From"), time("until", "Until"));
+
+  const versions = () => String(project.news.environments.map(({ version }) => version));
+  let known = versions();
+  const onNews = () => {
+    // Older pages stay, because the person is reading them.
+    if (known !== "" && known !== versions() && !isPaged && !list.matches(":focus-within")) load();
+    known = versions();
+  };
+  project.addEventListener("answer", onNews, { signal });
+  await load();
+  const results = h("section", { class: "panel flush", "aria-label": "Results" }, list, foot);
+  return { view: h("div", {}, h("div", { class: "title" }, h("h1", {}, "Activity")), form, results) };
+}

@@ -1,0 +1,121 @@
+// Two people edit at once.
+
+import assert from "node:assert/strict";
+import { writeFile } from "node:fs/promises";
+
+import { environmentWith, flag, share, USERS } from "./fixtures.mjs";
+import { sdkOf } from "./sdks.mjs";
+
+export async function testColleagues(tools) {
+  for (const test of [fields, segments, values]) await test(tools);
+}
+
+async function twoTabs({ newTab, tokenOf }, project) {
+  return [await newTab(await tokenOf(`ann-${project}`, project)), await newTab(await tokenOf(`bob-${project}`, project))];
+}
+
+async function edit(tab, field, text, version) {
+  await tab.control("textbox", field).fill(text);
+  await tab.press("Review and publish");
+  await (version ? tab.publish(version, `set to ${text}`) : tab.page.locator("#publish:enabled").waitFor());
+}
+
+async function fields(tools) {
+  const { cluster, meridian, step } = tools;
+  const sdk = sdkOf("flagd", cluster, await environmentWith(tools, "pair/live", { flags: { cart: share(50) } }), "cart", USERS);
+  const served = async (percent, description) => {
+    assert.equal(JSON.parse(await meridian("get", "pair/live")).flags.cart.metadata.description, description);
+    const given = await sdk();
+    if (given) assert(Math.abs(given.filter(Boolean).length / 2 - percent) < 9, `not ${percent} %`);
+  };
+  const [ann, bob] = await twoTabs(tools, "pair");
+  for (const tab of [ann, bob]) await tab.open("pair/live", { id: "flag/cart" });
+
+  step("edits of different fields both stay, and the second person confirms the result");
+  await edit(ann, "Description", "One page");
+  await ann.sees("One page", ann.page.locator("details[open] ins"));
+  await edit(bob, "Percentage of users", "5", 2);
+  await ann.publish("A colleague has changed cart meanwhile");
+  await ann.publish(3);
+  await served(5, "One page");
+
+  step("an open form follows a colleague's edit");
+  await bob.sees("Version 3 by");
+  await bob.control("textbox", "Percentage of users").fill("30");
+  await edit(ann, "Description", "Two pages", 4);
+  await bob.page.waitForFunction(() => document.querySelector("[data-key=description]").value === "Two pages");
+  await edit(bob, "Percentage of users", "60", 5);
+  await served(60, "Two pages");
+
+  step("a conflict names the field and the colleague, and a choice concerns only that field");
+  for (const [version, way, percent] of [[6, "Take theirs", 20], [8, "Keep mine", 90]]) {
+    await ann.sees(`Version ${version - 1} by`);
+    await bob.sees(`Version ${version - 1} by`);
+    await Promise.all([ann.page.reload(), bob.page.reload()]);
+    await ann.control("textbox", "Description").fill(way);
+    await ann.control("textbox", "Percentage of users").fill("90");
+    await edit(bob, "Percentage of users", String(14 + version), version);
+    await ann.press("Review and publish");
+    for (const text of ["both changed the percentage of rule 1 of cart", "bob-pair"]) await ann.sees(text, ann.page.getByRole("dialog"));
+    await ann.inspect("conflict");
+    await ann.press(way);
+    await ann.publish(version + 1);
+    await served(percent, way);
+  }
+  for (const { page } of [ann, bob]) await page.close();
+}
+
+async function segments(tools) {
+  const { cluster, step } = tools;
+  step("a new Unleash segment keeps its users when a colleague's takes the next number");
+  const features = [{ name: "refunds", enabled: true, strategies: [{ name: "flexibleRollout", parameters: { rollout: "0", stickiness: "default", groupId: "refunds" } }] }];
+  const key = await environmentWith(tools, "twins/live", { version: 2, features }, "unleash");
+  const [ann, bob] = await twoTabs(tools, "twins");
+  for (const [tab, name, user] of [[ann, "staff", "u-0"], [bob, "blocked", "u-1"]]) {
+    await tab.open("twins/live", { role: "segment" });
+    await tab.press("New segment");
+    await tab.control("textbox", "Name").fill(name);
+    await tab.press("Create segment");
+    await tab.control("textbox", "Values").fill(user);
+    await tab.sees(user, tab.page.locator(".effect .after"));
+    await tab.control("textbox", "User id").fill(user);
+    await tab.control("group", "With your changes").waitFor();
+  }
+  await ann.open("twins/live", { id: "feature/refunds" });
+  await ann.press("Add a rule");
+  await ann.control("combobox", "Attribute").selectOption("Segment");
+  await ann.control("combobox", "Segment").selectOption("staff");
+  await ann.press("Review and publish");
+  await ann.sees("segment staff", ann.page.locator(".before-after"));
+  await bob.press("Review and publish");
+  await bob.publish(2);
+  await bob.control("link", "blocked").waitFor();
+  await ann.publish();
+  await ann.sees(/Version 3 is published/);
+  assert.deepEqual((await sdkOf("unleash", cluster, key, "refunds", USERS.slice(0, 2))()) ?? [true, false], [true, false]);
+  for (const { page } of [ann, bob]) await page.close();
+}
+
+async function values(tools) {
+  const { meridian, step } = tools;
+  step("a schema's error stands at its value, and a change inside a value is shown");
+  const limits = flag({ variants: { std: { max_file_mb: 500, note: "x".repeat(200) }, big: { max_file_mb: 900, note: "" } }, defaultVariant: "std" });
+  await environmentWith(tools, "store/live", { flags: { limits } });
+  const schema = `${process.env.WORK}/schema.json`;
+  await writeFile(schema, JSON.stringify({ type: "object", properties: { max_file_mb: { type: "integer" } } }));
+  await meridian("schema", "set", "store/live", schema, "--flag", "limits");
+  const { page, open, control, press, sees, inspect } = await tools.newTab(await tools.tokenOf("cat", "store"));
+  await open("store/live");
+  await sees("No safe value", control("table", "Flags"));
+  await press("limits", "link");
+  const value = control("textbox", "Value of std");
+  const text = await value.inputValue();
+  await value.fill(text.replace("500", '"5"'));
+  await value.and(page.locator("[aria-invalid]")).waitFor();
+  await sees(/max_file_mb.*integer/, page.locator(".variant .problem"));
+  await inspect("schema");
+  await value.fill(text.replace("500", "5"));
+  await press("Review and publish");
+  await sees(/max_file_mb": ?5\b/, page.locator("details[open] ins"));
+  await page.close();
+}

@@ -42,7 +42,7 @@ function showCard(card, rollout) {
   const { text, why, note, tone } = summary(rollout);
   const moves = isRunning(rollout) && !stands_still;
   const switched = newest_version === version ? "" : ` (now ${newest_version})`;
-  write(part(card, "a"), `${project}/${environment}, version ${version}${switched}: ${text}`);
+  write(part(card, "a"), `${project}/${environment}, version ${version}${switched}: ${isRunning(rollout) ? text : rollout.state}`);
   part(card, "a").setAttribute("href", withQuery("pending.html", { project, environment, rollout: version }));
   write(part(card, ".about"), `${message && `“${message}” `}by ${person(author)}, policy ${policy}`);
   // The top of the page says why all rollouts stand still.

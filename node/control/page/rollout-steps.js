@@ -30,7 +30,8 @@ const ACTIONS = {
   },
   abort: {
     label: "Abort",
-    effect: ({ from_version }) => `All regions get the document of version ${from_version} immediately, as a new version.`,
+    effect: ({ from_version }) =>
+      `All regions get the document of version ${from_version} immediately, as a new version. Kill switches stay. Queued changes of its flags are dropped, and others that are due are paused.`,
   },
 };
 

@@ -7,7 +7,7 @@ import { environmentWith, flag, share, USERS } from "./fixtures.mjs";
 import { sdkOf } from "./sdks.mjs";
 
 export async function testColleagues(tools) {
-  for (const test of [fields, segments, values]) await test(tools);
+  for (const test of [fields, configs, segments, values]) await test(tools);
 }
 
 async function twoTabs({ newTab, tokenOf }, project) {
@@ -63,6 +63,31 @@ async function fields(tools) {
     await served(percent, way);
   }
   for (const { page } of [ann, bob]) await page.close();
+}
+
+async function configs(tools) {
+  const { meridian, post, step } = tools;
+  step("an edit of a Statsig config's rule keeps a colleague's new default");
+  await meridian("project", "create", "sign");
+  await meridian("env", "create", "sign/live");
+  const variants = [{ name: "a", value: '{"text":"hello"}' }, { name: "b", value: '{"text":"hallo"}' }];
+  const rules = [{ conditions: [{ kind: "attribute", attribute: "country", operator: "is_one_of", values: ["DE"] }], share: 100, gives: "b" }];
+  await post("sign/live", { format: "statsig", create: { banner: { value_type: "json", variants, rules, otherwise: "a", safe_value: "{}" } } });
+  const tab = await tools.newTab(await tools.tokenOf("dan", "sign"));
+  await tab.open("sign/live", { id: "config/banner" });
+  await tab.control("group", "Rule 1").waitFor();
+  await tab.control("textbox", /^Value of/).evaluateAll((all) => all.find((it) => it.value.includes("hallo")).focus());
+  await tab.page.keyboard.press("Control+A");
+  await tab.page.keyboard.insertText('{"text":"servus"}');
+  await tab.control("combobox", "Values").fill("Austria");
+  await tab.press("Review and publish");
+  await tab.page.locator("#publish:enabled").waitFor();
+  await post("sign/live", { merge: { "config/banner": { defaultValue: { text: "welcome" } } } });
+  await tab.publish("A colleague has changed banner meanwhile");
+  await tab.publish(3);
+  for (const [country, text] of [["AT", "servus"], ["US", "welcome"]])
+    assert.match(await meridian("flag", "try", "sign/live", "banner", "id=u-1", `country=${country}`), new RegExp(text));
+  await tab.page.close();
 }
 
 async function segments(tools) {

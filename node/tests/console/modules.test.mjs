@@ -128,11 +128,21 @@ test("a merge keeps the rules of both people, and finds each stored rule by the 
   }
 });
 
-test("values without names of their own are not merged with a colleague's", () => {
-  const model = (value, description) => ({ description, variants: [{ name: "value-1", value }], rules: [], otherwise: "value-1" });
-  const merge = (mine) => mergeModels({ base: model("1", ""), mine, theirs: model("2", ""), prefer: "theirs" }, false);
-  assert.deepEqual([merge(model("1", "new")).conflicts, merge(model("1", "new")).merged.variants], [[], model("2").variants]);
-  assert.deepEqual(merge(model("3", "")).conflicts, ["the values and their rules"]);
+test("values without names of their own are merged where they are given", () => {
+  // The node names the values by their order, and equal ones once.
+  const model = (inCountry, otherwise, country = "DE") => {
+    const variants = [...new Set([otherwise, inCountry])].map((value, index) => ({ name: `value-${index}`, value }));
+    return { variants, otherwise: "value-0", rules: [{ id: "r", conditions: [country], share: 100, gives: variants.at(-1).name }] };
+  };
+  for (const [mine, theirs, expected, conflicts] of [
+    [model("1", "2", "FR"), model("1", "3"), ["1", "3", "FR"], []],
+    [model("5", "2"), model("1", "1"), ["5", "1", "DE"], []],
+    [model("5", "4"), model("6", "2"), ["6", "4", "DE"], ["the value of rule 1"]],
+  ]) {
+    const { merged, conflicts: found } = mergeModels({ base: model("1", "2"), mine, theirs, prefer: "theirs" }, false);
+    const valueOf = (name) => merged.variants.find((it) => it.name === name).value;
+    assert.deepEqual([[valueOf(merged.rules[0].gives), valueOf(merged.otherwise), merged.rules[0].conditions[0]], found], [expected, conflicts]);
+  }
 });
 
 test("texts are merged line by line", () => {

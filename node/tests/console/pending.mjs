@@ -36,7 +36,7 @@ export async function testPending(tools) {
   await approver.press("Approve");
   await approver.inspect("pending-approve");
   await confirm(approver, "Approve");
-  await author.sees("it has been published");
+  await author.sees("It has left the queue");
   assert(!(await sdk())?.includes(false));
 
   step("a stop needs no approval, and drops the request of its flag");

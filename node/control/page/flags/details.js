@@ -52,6 +52,8 @@ function variantsGroup(form) {
     { class: "variants holder" },
     h("legend", {}, "Values"),
     lines,
+    !form.abilities.names_variants &&
+      h("p", {}, h("small", {}, "This format keeps only the values that a rule gives, or that everybody else gets.")),
     button([icon("add"), "Add a value"], add, { class: "bare", "data-key": "variants" }),
   );
 }

@@ -76,7 +76,8 @@ async function card(page, { id, object: own, change }, other) {
     ];
     item.append(h("div", { class: "stack way" }, way ?? h("small", {}, `It has the same rules as ${environment.name}.`)));
   } catch (error) {
-    item.append(failure(error));
+    // In another format the flag has another id, so the card must not say that it is missing.
+    redraw(item, title, failure(error));
   }
   return item;
 }

@@ -265,7 +265,13 @@ function aboutPanel(page, subject) {
         ),
     );
   };
+  let shownVersion = subject.object?.last_change?.version;
+  const showChange = () => {
+    if (shownVersion !== subject.object?.last_change?.version) show();
+    shownVersion = subject.object?.last_change?.version;
+  };
   subject.addEventListener("replaced", show);
+  subject.addEventListener("checked", showChange);
   show();
   return panel;
 }

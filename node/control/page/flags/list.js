@@ -177,7 +177,7 @@ export async function listView(page) {
     id: "search",
     type: "search",
     value: filters.search,
-    placeholder: matchMedia("(max-width: 700px)").matches ? "Search" : "Search names and descriptions",
+    placeholder: "Search",
     "aria-label": "Search",
     "aria-keyshortcuts": "/",
     autocomplete: "off",
@@ -264,7 +264,7 @@ function cells(page, row, hasKind) {
   const { environment, watch } = page;
   const change = environment.draft.get(id);
   const { regions } = watch.news;
-  const pin = row.pins.at(-1);
+  const pin = stopOf(row.pins) ?? row.pins.at(-1);
   const differs = elsewhere !== null;
   const toggle = h("input", {
     type: "checkbox",

@@ -127,29 +127,47 @@ function align(base, later) {
   return found;
 }
 
-/** Without `hasNames`, the node names the values by their order, so one name can mean another value on each side.
- * @type {(sides: Sides<Model>, hasNames: boolean) => {merged: Model, conflicts: string[]}} */
-export function mergeModels({ base, mine, theirs, prefer }, hasNames) {
+/** @type {(model: Model, rename: (name: string) => string) => Model} */
+function withNames(model, rename) {
+  /** @type {<T extends {gives: string}>(part: T) => T} */
+  const renamed = (part) => ({ ...part, gives: rename(part.gives) });
+  return {
+    ...model,
+    variants: model.variants.map(({ name, value }) => ({ name: rename(name), value })),
+    rules: model.rules.map((rule) => ({ ...renamed(rule), also: rule.also?.map(renamed) })),
+    otherwise: model.otherwise && rename(model.otherwise),
+  };
+}
+
+/** @type {(sides: Sides<Model>) => {merged: Model, conflicts: string[]}} */
+function mergeNamed({ base, mine, theirs, prefer }) {
   const merge = new Merge(prefer);
-  const served = (/** @type {Model} */ { variants, rules, otherwise }) => ({ variants, rules, otherwise });
-  const counterparts = new Map([...align(base.rules, theirs.rules)].map(([old, now]) => [old.id, now.id]));
-  const renumbered = { ...served(mine), rules: mine.rules.map((rule) => ({ ...rule, id: counterparts.get(rule.id) ?? "" })) };
-  const parts =
-    hasNames || isSame(base.variants, theirs.variants)
-      ? {
-          variants: merge.variants(base.variants, mine.variants, theirs.variants),
-          rules: merge.rules(base.rules, mine.rules, theirs.rules),
-          otherwise: merge.field("what everybody else gets", base.otherwise, mine.otherwise, theirs.otherwise),
-        }
-      : merge.field("the values and their rules", served(base), renumbered, served(theirs));
   const merged = {
     ...theirs,
-    ...parts,
+    variants: merge.variants(base.variants, mine.variants, theirs.variants),
+    rules: merge.rules(base.rules, mine.rules, theirs.rules),
+    otherwise: merge.field("what everybody else gets", base.otherwise, mine.otherwise, theirs.otherwise),
     description: merge.field("the description", base.description, mine.description, theirs.description),
     targets: merge.field("the applications", base.targets, mine.targets, theirs.targets),
     safe_value: merge.field("the safe value", base.safe_value, mine.safe_value, theirs.safe_value),
   };
   return { merged, conflicts: merge.conflicts };
+}
+
+/** Without `hasNames`, the node numbers the values, so one name can mean another value on each side. Each then stands for itself.
+ * @type {(sides: Sides<Model>, hasNames: boolean) => {merged: Model, conflicts: string[]}} */
+export function mergeModels(sides, hasNames) {
+  if (hasNames || sides.theirs.value_type === "boolean") return mergeNamed(sides);
+  const byValue = (/** @type {Model} */ model) => withNames(model, (name) => model.variants.find((it) => it.name === name)?.value ?? name);
+  const [base, mine, theirs] = [sides.base, sides.mine, sides.theirs].map(byValue);
+  const { merged, conflicts } = mergeNamed({ ...sides, base, mine, theirs });
+  const given = [merged.otherwise, ...merged.rules.flatMap((rule) => [rule, ...(rule.also ?? [])].map(({ gives }) => gives))];
+  const names = new Map(sides.theirs.variants.map(({ name, value }) => [value, name]));
+  const variants = [...new Set([...theirs.variants, ...mine.variants, ...base.variants].map(({ value }) => value))]
+    .filter((value) => given.includes(value))
+    .map((value) => ({ name: value, value }));
+  const rename = (/** @type {string} */ value) => names.get(value) ?? `new-${variants.findIndex((it) => it.value === value) + 1}`;
+  return { merged: withNames({ ...merged, variants }, (value) => value && rename(value)), conflicts };
 }
 
 /** @typedef {{start: number, end: number, lines: string[]}} Hunk Replaces these lines of the base. */

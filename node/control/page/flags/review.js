@@ -172,7 +172,9 @@ class Review {
   showOutcome(outcome, { pins, owner }) {
     const { changed, queued, blocks_for_ms, freshness } = outcome;
     this.#queued = queued;
-    if ((queued && !this.decision.times.checkVisibility()) || blocks_for_ms > 0) this.decision.offerNow();
+    // Only an admin can skip an approval.
+    const isBound = queued?.change?.waits_for === "approval" && !this.environment.rights.may_administer;
+    if (!isBound && ((queued && this.decision.times.hidden) || blocks_for_ms > 0)) this.decision.offerNow();
     if (outcome.warnings.some(({ rule }) => rule === "queue/undoes")) return this.showUndo();
     const cards = changed.map((it) => {
       const change = this.changes.find(({ id }) => id === it.id);

@@ -146,7 +146,9 @@ export function followedEntry(where, signal, choose, otherwise) {
   const show = () => {
     const pending = project.pendingIn(environment.name);
     const entry = pending?.queue.find(choose);
-    const state = JSON.stringify(entry ? [entry.number, entry.steps_done, waitsFor(entry), environment.rights] : [pending?.dropped.length]);
+    const state = JSON.stringify(
+      entry ? [entry.number, entry.steps_done, waitsFor(entry), environment.rights] : [pending?.dropped.length, pending?.rollout],
+    );
     if (state !== drawn) redraw(place, entry ? entryCard(where, entry) : otherwise?.());
     drawn = state;
   };

@@ -39,15 +39,23 @@ const detailPage = (environment, title, ...content) =>
 function changeView({ project, signal }, environment, number) {
   const isIt = (/** @type {Queued} */ entry) => entry.number === number;
   function gone() {
-    const dropped = project.pendingIn(environment.name)?.dropped.find(isIt);
+    const pending = project.pendingIn(environment.name);
+    const dropped = pending?.dropped.find(isIt);
     const text = dropped
       ? `“${dropped.message}” by ${person(dropped.by)} was dropped: ${dropped.why}.`
-      : "It is not in the queue: it has been published, or it was dropped more than a week ago.";
+      : "It has left the queue. Activity shows what was published.";
     return h(
       "div",
       { class: "panel blank" },
       h("p", {}, text),
       h("a", { href: environment.addressIn("activity.html") }, "Open the activity"),
+      pending?.rollout
+        ? h(
+            "a",
+            { href: environment.addressIn("pending.html", { rollout: pending.rollout }) },
+            `Follow the rollout of version ${pending.rollout}`,
+          )
+        : null,
     );
   }
   return detailPage(environment, `Change ${number}`, followedEntry({ project, environment }, signal, isIt, gone));

@@ -3,7 +3,7 @@
 //! Messages are stored, and `meridian apply` recognizes a change of objects in the history by this wording, so it stays.
 
 use meridian_model::bounds::MAX_TEXT_BYTES;
-use meridian_model::queue::ObjectChange;
+use meridian_model::queue::{Intent, ObjectChange};
 use meridian_proto::formats::quoted_id;
 
 use super::Derived;
@@ -53,7 +53,7 @@ pub(in crate::writes) fn what_was_done<'a>(
             (Some(true), _) => format!("{id} on"),
             (Some(false), _) => format!("{id} off"),
             (None, ObjectChange::AsInVersion(version)) => format!("{id} as in {version}"),
-            (None, ObjectChange::Delete) => format!("{id} deleted"),
+            (None, _) if change.intent() == Intent::Delete => format!("{id} deleted"),
             (None, ObjectChange::Resume) => format!("{id} resumed"),
             (None, _) => format!("{id} set"),
         };

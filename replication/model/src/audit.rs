@@ -12,11 +12,11 @@
 use std::fmt;
 use std::sync::Arc;
 
-use rpds::RedBlackTreeMapSync;
 use sha2::{Digest as _, Sha256};
 
 use crate::bounds;
 use crate::ids::{Name, RequestId};
+use crate::sequence::Sequence;
 use crate::wire::{self, DecodeError};
 
 mod check;
@@ -210,7 +210,7 @@ impl fmt::Debug for Head {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Chain {
-    pub(crate) links: RedBlackTreeMapSync<u64, Link>,
+    pub(crate) links: Sequence<Link>,
     pub(crate) head: Head,
 }
 
@@ -221,7 +221,7 @@ impl Chain {
         let record = Record { sequence, ..record.bounded() };
         let link = Link { previous_hash: self.head.hash, record: wire::encode_record(&record).into() };
         self.head = Head { sequence, hash: link.hash() };
-        self.links.insert_mut(sequence, link.clone());
+        self.links.insert(sequence, link.clone());
         (sequence, link)
     }
 }

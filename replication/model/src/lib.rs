@@ -47,6 +47,7 @@ pub mod queue;
 pub mod quota;
 pub mod rollout;
 pub mod row;
+mod sequence;
 pub mod share;
 mod shown;
 pub mod snapshot;

@@ -39,7 +39,7 @@ impl State {
         let releases = directory
             .releases
             .iter()
-            .map(|((at, version), r)| (RowKey::Release(at.clone(), *version), wire::release_row(r)));
+            .map(|(at, r)| (RowKey::Release(at.clone(), r.version), wire::release_row(r)));
         let keys = directory.keys.unbound().map(|key| (key.row_key(), wire::key_row(key)));
         let bound_keys = directory.keys.bound().map(|key| (key.row_key(), wire::key_row(key)));
         let requests =
@@ -64,7 +64,7 @@ impl State {
             .map(|(target, quota)| (RowKey::Quota(target.clone()), wire::quota_row(*quota)));
         let audit = &directory.audit;
         let links =
-            audit.links.iter().map(|(sequence, link)| (RowKey::Audit(*sequence), wire::audit_row(link)));
+            audit.links.iter().map(|(sequence, link)| (RowKey::Audit(sequence), wire::audit_row(link)));
         let head = (audit.head.sequence > 0).then(|| (RowKey::AuditHead, wire::audit_head_row(audit.head)));
         let version = directory.row(&RowKey::StateVersion).map(|row| (RowKey::StateVersion, row));
         let id_lists = directory.id_list_keys().filter_map(|key| directory.row(&key).map(|row| (key, row)));
@@ -126,7 +126,13 @@ impl State {
 
     /// The digests of all referenced documents, sorted.
     pub fn documents(&self) -> impl Iterator<Item = Digest> {
-        self.document_uses.keys().copied()
+        let mut digests: Vec<_> = self.document_uses.keys().copied().collect();
+        digests.sort_unstable();
+        digests.into_iter()
+    }
+
+    pub fn document_count(&self) -> usize {
+        self.document_uses.len()
     }
 
     /// Builds a state from rows. The caller verifies it with [`State::expect_tally`].
@@ -143,7 +149,7 @@ impl State {
             state.restore(&parsed, row).map_err(|source| Error::Row { key: parsed, source })?;
             state.tally.add(key, row);
         }
-        for release in state.directory.with_deleted().flat_map(|rows| rows.releases.values()) {
+        for (_, release) in state.directory.with_deleted().flat_map(|rows| rows.releases.iter()) {
             *state.document_uses.entry(release.digest).or_default() += 1;
         }
         state.listed_ids = state.directory.listed_ids();
@@ -226,7 +232,7 @@ impl Directory {
         match key {
             RowKey::Project(name) => drop(self.projects.remove_mut(name)),
             RowKey::Environment(at) => drop(self.environments.remove_mut(at)),
-            RowKey::Release(at, version) => drop(self.releases.remove_mut(&(at.clone(), *version))),
+            RowKey::Release(at, version) => drop(self.releases.remove(at, *version)),
             RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
                 if self.keys.in_row(key, hash).is_some() {
                     self.keys.remove(hash);
@@ -248,7 +254,7 @@ impl Directory {
             RowKey::IdList(at) => drop(self.id_lists.remove_mut(at)),
             RowKey::IdListChunk(at, index) => drop(self.id_list_chunks.remove_mut(&(at.clone(), *index))),
             RowKey::Quota(target) => drop(self.quotas.remove_mut(target)),
-            RowKey::Audit(sequence) => drop(self.audit.links.remove_mut(sequence)),
+            RowKey::Audit(sequence) => drop(self.audit.links.remove(*sequence)),
             RowKey::Policy(name) => drop(self.policies.remove_mut(name)),
             RowKey::Pin(at, number) => drop(self.pins.remove_mut(&(at.clone(), *number))),
             RowKey::Schema(at, id) => drop(self.schemas.remove_mut(&(at.clone(), id.clone()))),
@@ -288,10 +294,7 @@ impl Directory {
             RowKey::Environment(at) => {
                 self.environments.insert_mut(at.clone(), Arc::new(wire::read_environment_row(row)?));
             }
-            RowKey::Release(at, version) => {
-                let release = wire::read_release_row(*version, row)?;
-                self.releases.insert_mut((at.clone(), *version), Arc::new(release));
-            }
+            RowKey::Release(at, version) => self.releases.insert(at, wire::read_release_row(*version, row)?),
             RowKey::Key(hash) | RowKey::BoundKey(hash) | RowKey::PublicKey(hash) => {
                 let read = wire::read_key_row(*hash, row)?;
                 if read.row_key() != *key {
@@ -344,7 +347,7 @@ impl Directory {
             }
             RowKey::Quota(target) => self.quotas.insert_mut(target.clone(), wire::read_quota_row(row)?),
             RowKey::Audit(sequence) => {
-                self.audit.links.insert_mut(*sequence, wire::read_audit_row(row)?);
+                self.audit.links.insert(*sequence, wire::read_audit_row(row)?);
             }
             RowKey::AuditHead => self.audit.head = wire::read_audit_head_row(row)?,
         }

@@ -1,7 +1,8 @@
 //! The whole replicated state, and the only way to change it.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
+
+use foldhash::HashMap;
 
 use crate::audit::Record;
 use crate::command::{Command, Mutation};
@@ -37,6 +38,7 @@ mod publish;
 mod published;
 mod queue;
 mod quota;
+mod releases;
 mod repeats;
 mod requests;
 mod retention;
@@ -70,7 +72,7 @@ pub struct State {
     /// Derived from the audit records, not stored.
     pub(crate) retention: Retention,
     /// The number of kept releases per document. Derived, not stored.
-    pub(crate) document_uses: BTreeMap<Digest, u32>,
+    pub(crate) document_uses: HashMap<Digest, u32>,
     /// Derived from keys and operators, not stored.
     pub(crate) expiring: Expiring,
     /// Derived from the files of ID lists, not stored.
@@ -404,17 +406,15 @@ impl State {
     fn put_release(&mut self, at: EnvironmentRef, release: Release, changes: &mut Changes) {
         let (version, row) = (release.version, wire::release_row(&release));
         *self.document_uses.entry(release.digest).or_default() += 1;
-        self.directory.releases.insert_mut((at.clone(), version), Arc::new(release));
+        self.directory.releases.insert(&at, release);
         self.write_row(RowKey::Release(at, version), None, Some(row), changes);
     }
 
     fn remove_release(&mut self, at: &EnvironmentRef, version: Version, changes: &mut Changes) {
-        let key = (at.clone(), version);
-        let Some(release) = self.directory.releases.get(&key).cloned() else { return };
-        self.directory.releases.remove_mut(&key);
+        let Some(release) = self.directory.releases.remove(at, version) else { return };
         self.release_document(release.digest, changes);
         let row = wire::release_row(&release);
-        self.write_row(RowKey::Release(key.0, version), Some(row), None, changes);
+        self.write_row(RowKey::Release(at.clone(), version), Some(row), None, changes);
     }
 
     /// Counts one release less for a document, and drops it with the last.

@@ -75,7 +75,7 @@ impl AppliedState {
         }
         let plan = patches::plan(self.state.directory());
         // A start would call the file damaged, when the log behind it may be gone.
-        if plan.len() != self.state.documents().count() {
+        if plan.len() != self.state.document_count() {
             return Err(Error::refused("a snapshot", "its environments do not name all documents"));
         }
         let source = Source { path: origin, read: &read, last: &LastRebuilt::default() };

@@ -1,8 +1,8 @@
 //! Finds the document of each kept release on disk: in the newest snapshot, or in the log after it.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use foldhash::{HashMap, HashSet};
 use meridian_model::state::Changes;
 use meridian_model::{Digest, Document, wire};
 
@@ -16,7 +16,7 @@ use crate::types::{Entry, EntryPayload};
 pub(crate) struct DocumentIndex {
     snapshot: Option<SnapshotFile>,
     /// Documents that were published after the snapshot: at most two for each log entry.
-    logged: BTreeMap<Digest, Logged>,
+    logged: HashMap<Digest, Logged>,
     /// Documents that have lost their last release after the snapshot, in the order of the log. Some may be back.
     dropped: Vec<Dropped>,
     pub(crate) count: u64,
@@ -93,9 +93,10 @@ impl DocumentIndex {
     /// Derives the figures anew, because the snapshot may store any document in another form than the last one did.
     pub(crate) fn rebase(&mut self, snapshot: SnapshotFile) {
         self.logged.retain(|_, logged| logged.index > snapshot.index());
+        self.logged.shrink_to_fit();
         self.dropped =
             self.dropped.iter().copied().filter(|dropped| dropped.index > snapshot.index()).collect();
-        let dropped: BTreeSet<_> = self.dropped.iter().map(|dropped| &dropped.digest).collect();
+        let dropped: HashSet<_> = self.dropped.iter().map(|dropped| &dropped.digest).collect();
         let outdated: Vec<_> =
             dropped.into_iter().filter_map(|digest| snapshot.document_bytes(digest)).collect();
         self.count = (snapshot.digests().len() - outdated.len() + self.logged.len()) as u64;

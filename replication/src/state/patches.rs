@@ -2,11 +2,11 @@
 //!
 //! A document's base is that of the next release. Dropping the oldest releases therefore breaks no chain.
 
-use std::collections::{HashMap, HashSet};
 use std::iter::once;
 use std::path::Path;
 
 use bytes::Bytes;
+use foldhash::{HashMap, HashSet};
 use meridian_model::state::Directory;
 use meridian_model::{Digest, Document, Environment, EnvironmentRef, Format, Release, Version, patch, wire};
 use parking_lot::Mutex;
@@ -32,7 +32,7 @@ pub(super) fn plan(directory: &Directory) -> Vec<Planned> {
         rows.releases(at, 0..Version::MAX).filter(|release| is_served(environment, release.version))
     });
     let served: HashSet<Digest> = served.map(|release| release.digest).collect();
-    let mut chain_bytes: HashMap<Digest, u64> = HashMap::new();
+    let mut chain_bytes: HashMap<Digest, u64> = HashMap::default();
     let mut plan = Vec::new();
     for History { rows, at, .. } in histories(directory) {
         let mut next = None;

@@ -5,6 +5,7 @@
 //! member that has the same file. The directory holds the newest two snapshots, one incoming transfer, and the
 //! files that were last found damaged.
 
+mod extents;
 mod format;
 mod incoming;
 
@@ -18,6 +19,7 @@ use bytes::Bytes;
 use meridian_model::Digest;
 use rustix::io::Errno;
 
+use self::extents::{DocumentExtent, Extents};
 use self::format::Writer;
 pub(crate) use self::format::{Form, MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta, Reader, Record, Stored};
 pub(crate) use self::incoming::Incoming;
@@ -66,8 +68,7 @@ struct Content {
     meta: Meta,
     version: u32,
     bytes: u64,
-    /// Ordered by digest. 88 bytes for each document.
-    documents: Box<[DocumentExtent]>,
+    documents: Extents,
 }
 
 /// The last close of a removed file frees its blocks, which waits for the disk. A long transfer leaves that close
@@ -76,15 +77,6 @@ impl Drop for Content {
     fn drop(&mut self) {
         drop_apart(self.file.take());
     }
-}
-
-struct DocumentExtent {
-    digest: Digest,
-    form: Form,
-    offset: u64,
-    length: u32,
-    /// Computed during verification, so that later damage is neither served nor copied into the next snapshot.
-    crc: u32,
 }
 
 /// `<index>-<term>-<first 8 bytes of the checksum>.snapshot`
@@ -229,8 +221,8 @@ impl SnapshotFile {
         let checksum = std::array::from_fn(|at| checksum[at]);
         let name = Name { index: meta.last.index, term: meta.last.leader_id.term, checksum };
         let file = Some(file.into_inner());
-        documents.sort_unstable_by_key(|extent| extent.digest);
-        let content = Content { file, name, cluster_id, meta, version, bytes, documents: documents.into() };
+        let content =
+            Content { file, name, cluster_id, meta, version, bytes, documents: Extents::new(documents) };
         let file = Self { path: path.into(), content: Arc::new(content) };
         file.check_chains().map_err(|why| Error::damaged(path, why))?;
         Ok(file)
@@ -238,7 +230,7 @@ impl SnapshotFile {
 
     /// Each chain of patches ends at a whole document, if each base is there once and comes before its patch.
     fn check_chains(&self) -> Result<(), &'static str> {
-        let documents = &self.content.documents;
+        let documents = self.content.documents.all();
         if documents.windows(2).any(|pair| pair[0].digest == pair[1].digest) {
             return Err("it has a document twice");
         }
@@ -284,12 +276,12 @@ impl SnapshotFile {
     }
 
     pub(crate) fn digests(&self) -> impl ExactSizeIterator<Item = Digest> {
-        self.content.documents.iter().map(|extent| extent.digest)
+        self.content.documents.all().iter().map(|extent| extent.digest)
     }
 
     /// In the order of the file, where a patch mostly follows its base.
     pub(crate) fn digests_as_stored(&self) -> Vec<Digest> {
-        let mut extents = Vec::from_iter(&self.content.documents);
+        let mut extents = Vec::from_iter(self.content.documents.all());
         extents.sort_unstable_by_key(|extent| extent.offset);
         extents.into_iter().map(|extent| extent.digest).collect()
     }
@@ -300,7 +292,7 @@ impl SnapshotFile {
     }
 
     pub(crate) fn documents_bytes(&self) -> u64 {
-        self.content.documents.iter().map(|extent| u64::from(extent.length)).sum()
+        self.content.documents.all().iter().map(|extent| u64::from(extent.length)).sum()
     }
 
     pub(crate) fn document_bytes(&self, digest: &Digest) -> Option<u64> {
@@ -325,8 +317,7 @@ impl SnapshotFile {
     }
 
     fn extent(&self, digest: &Digest) -> Option<&DocumentExtent> {
-        let documents = &self.content.documents;
-        documents.binary_search_by(|extent| extent.digest.cmp(digest)).ok().map(|at| &documents[at])
+        self.content.documents.find(digest)
     }
 
     pub(crate) fn into_raft(self) -> io::Result<Snapshot> {

@@ -124,7 +124,7 @@ mod tests {
                 action: "note".into(),
                 ..Record::default()
             });
-            chain.links.remove_mut(&n.saturating_sub(bounds::MAX_AUDIT_RECORDS as u64));
+            chain.links.remove(n.saturating_sub(bounds::MAX_AUDIT_RECORDS as u64));
         }
         chain
     }
@@ -132,7 +132,7 @@ mod tests {
     type Rows = Vec<(u64, Vec<u8>)>;
 
     fn rows(chain: &Chain) -> Rows {
-        chain.links.iter().map(|(sequence, link)| (*sequence, wire::audit_row(link))).collect()
+        chain.links.iter().map(|(sequence, link)| (sequence, wire::audit_row(link))).collect()
     }
 
     #[test]
@@ -198,9 +198,9 @@ mod tests {
         let mut chain = chain(9);
         let dropped = rows(&chain).remove(3);
         for sequence in [1, 4, 6, 7] {
-            chain.links.remove_mut(&sequence);
+            chain.links.remove(sequence);
         }
-        let sealed = Some(seal(chain.links.values().map(Link::hash)));
+        let sealed = Some(seal(chain.links.iter().map(|(_, link)| link.hash())));
         chain.append(Record { seal: sealed, ..Record::default() });
         chain.append(Record::default());
         assert_eq!(check(&rows(&chain), Some(chain.head)), Ok(Span { first: 2, head: chain.head }));

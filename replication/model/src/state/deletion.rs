@@ -136,7 +136,7 @@ impl State {
 
     fn drop_deleted(&mut self, owner: &Owner, time_ms: u64, changes: &mut Changes) {
         let Some(rows) = self.directory.deleted(owner).map(|deleted| deleted.rows.clone()) else { return };
-        for release in rows.releases.values() {
+        for (_, release) in rows.releases.iter() {
             self.release_document(release.digest, changes);
         }
         for key in rows.rows_of(owner) {

@@ -11,6 +11,7 @@ use rpds::RedBlackTreeMapSync;
 use super::Deleted;
 use super::issuers::Issuers;
 use super::keys::Keys;
+use super::releases::Releases;
 use super::usage::Usage;
 use crate::audit::{self, Chain, Link};
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey, Targets};
@@ -39,7 +40,7 @@ pub struct Directory {
     pub(crate) version_floor: Option<Version>,
     pub(crate) projects: RedBlackTreeMapSync<Name, Project>,
     pub(crate) environments: RedBlackTreeMapSync<EnvironmentRef, Arc<Environment>>,
-    pub(crate) releases: RedBlackTreeMapSync<(EnvironmentRef, Version), Arc<Release>>,
+    pub(crate) releases: Releases,
     pub(crate) keys: Keys,
     pub(crate) operators: RedBlackTreeMapSync<KeyHash, Arc<Operator>>,
     pub(crate) quotas: RedBlackTreeMapSync<QuotaTarget, QuotaOverride>,
@@ -159,7 +160,7 @@ impl Directory {
     }
 
     pub fn release(&self, at: &EnvironmentRef, version: Version) -> Option<&Arc<Release>> {
-        self.releases.get(&(at.clone(), version))
+        self.releases.of(at)?.get(version)
     }
 
     /// Kept releases of an environment with a version in this range, oldest first.
@@ -168,8 +169,12 @@ impl Directory {
         at: &EnvironmentRef,
         versions: Range<Version>,
     ) -> impl DoubleEndedIterator<Item = &Arc<Release>> {
-        let range = (at.clone(), versions.start)..(at.clone(), versions.end.max(versions.start));
-        self.releases.range(range).map(|(_, release)| release)
+        self.releases
+            .of(at)
+            .map(|history| history.range(versions))
+            .into_iter()
+            .flatten()
+            .map(|(_, release)| release)
     }
 
     /// The release that a region may serve.
@@ -289,12 +294,11 @@ impl Directory {
 
     /// Kept audit records after this one, oldest first, each with its number.
     pub fn audit(&self, after_sequence: u64) -> impl DoubleEndedIterator<Item = (u64, &Link)> {
-        let after = (Bound::Excluded(after_sequence), Bound::Unbounded);
-        self.audit.links.range(after).map(|(sequence, link)| (*sequence, link))
+        self.audit.links.range(after_sequence.saturating_add(1)..u64::MAX)
     }
 
     pub fn audit_link(&self, sequence: u64) -> Option<&Link> {
-        self.audit.links.get(&sequence)
+        self.audit.links.get(sequence)
     }
 
     pub fn audit_head(&self) -> audit::Head {

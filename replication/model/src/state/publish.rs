@@ -149,9 +149,6 @@ impl State {
         changes: &'a mut Changes,
     ) -> Result<Edit<'a>, Refusal> {
         let head = self.require_environment(&at)?;
-        // All releases share the strings of one name, because each step of a search among them would otherwise miss the
-        // processor's cache.
-        let at = self.directory.environments.get_key_value(&at).map_or(at, |(known, _)| known.clone());
         let changed = facts
             .and_then(|facts| facts.changed.as_ref())
             .filter(|changed| changed.compared_with == head.head);

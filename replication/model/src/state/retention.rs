@@ -43,8 +43,8 @@ pub(crate) struct Retention {
 impl Retention {
     pub(crate) fn of(chain: &Chain) -> Self {
         let mut retention = Self::default();
-        for (sequence, link) in &chain.links {
-            retention.add(*sequence, link.hash(), &link.record().unwrap_or_default());
+        for (sequence, link) in chain.links.iter() {
+            retention.add(sequence, link.hash(), &link.record().unwrap_or_default());
         }
         retention
     }

@@ -1,12 +1,14 @@
 //! Evaluates a flagd flag set as its in-process providers do.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use datalogic_rs::DataValue;
 use serde_json::value::{RawValue, to_raw_value};
 
 use crate::budget::{Exceeded, Meter};
 use crate::guard::with_stack;
+use crate::memo::{Memo, hash};
 use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
 
 mod cbor;
@@ -23,7 +25,7 @@ mod user;
 use operators::Hashing;
 use outline::Flaw;
 use rules::Rule;
-use set::{PublishedFlag, Set};
+use set::{FlagOutline, Listed, PublishedFlag, Set};
 pub use user::User;
 
 /// The members of an answer, and of a [`Flag`].
@@ -32,8 +34,11 @@ const FLAG_BYTES: usize = 128;
 /// Each answer repeats the metadata of the set. At this price, a full budget prints 24 MB of it at most.
 const STEPS_PER_METADATA_BYTE: usize = 4;
 
+#[derive(Default)]
 pub struct Engine {
-    flags: BTreeMap<String, Flag>,
+    flags: BTreeMap<String, Arc<Flag>>,
+    outlines: Memo<Arc<FlagOutline>>,
+    compiled: Memo<Arc<Flag>>,
     memory_bytes: usize,
     /// Of the deepest rule.
     depth: usize,
@@ -94,20 +99,42 @@ pub enum Failure {
 
 impl Engine {
     pub fn new(document: &[u8]) -> Result<Self, Unreadable> {
+        Self::default().edited(document)
+    }
+
+    /// Equals a new engine of another document, and compiles only the flags that differ.
+    pub fn edited(&self, document: &[u8]) -> Result<Self, Unreadable> {
         let set = Set::read(document)?;
-        let outlines: Vec<_> = set.flags.iter().map(|listed| set::outline(listed.source)).collect();
-        let mut memory_bytes = 2 * document.len() + 4 * FLAG_BYTES * set.flags.len();
-        let mut flags = BTreeMap::new();
-        for (listed, admitted) in set.flags.iter().zip(set.admit(outlines.iter())) {
-            let flag = admitted.and_then(|bytes| {
-                memory_bytes += bytes;
-                Flag::new(&listed.key, listed.source, &set)
-            });
-            flags.insert(listed.key.clone(), flag.unwrap_or_else(|flaw| Flag::failing(&listed.key, &flaw)));
-        }
+        let (mut outlines, mut compiled) = (Memo::default(), Memo::default());
+        let outlined = set.outlines(&mut outlines, &self.outlines);
+        let shared = hash((set.evaluators_source, set.metadata_source));
+        let mut memory_bytes = 2 * document.len() + 5 * FLAG_BYTES * set.flags.len();
+        let flags = set.flags.iter().zip(set.admit(outlined.iter().map(Arc::as_ref)));
+        let flags = flags.map(|(Listed { key, source, .. }, admitted)| {
+            let flag = match admitted {
+                Ok(bytes) => {
+                    memory_bytes += bytes;
+                    compiled.get(&self.compiled, (key, source, shared), || {
+                        Arc::new(
+                            Flag::new(key, source, &set).unwrap_or_else(|flaw| Flag::failing(key, &flaw)),
+                        )
+                    })
+                }
+                Err(flaw) => Arc::new(Flag::failing(key, &flaw)),
+            };
+            (key.clone(), flag)
+        });
+        let flags: BTreeMap<_, _> = flags.collect();
         let work_bytes: usize = flags.values().map(|flag| flag.work_bytes).sum();
-        let depth = flags.values().map(Flag::depth).max().unwrap_or(0);
-        Ok(Self { flags, memory_bytes, depth, is_quick: work_bytes <= MAX_QUICK_RULE_BYTES })
+        let depth = flags.values().map(|flag| flag.depth()).max().unwrap_or(0);
+        Ok(Self {
+            flags,
+            outlines,
+            compiled,
+            memory_bytes,
+            depth,
+            is_quick: work_bytes <= MAX_QUICK_RULE_BYTES,
+        })
     }
 
     /// An estimate.
@@ -121,7 +148,7 @@ impl Engine {
     }
 
     pub fn flag(&self, key: &str) -> Option<&Flag> {
-        self.flags.get(key)
+        self.flags.get(key).map(Arc::as_ref)
     }
 
     /// All flags in the order of their keys.
@@ -133,7 +160,7 @@ impl Engine {
         budget.reserve_for(self.flags.len());
         // Otherwise each deep rule would allocate a stack of its own.
         with_stack(self.depth, || {
-            self.flags.values().map(|flag| (flag, flag.evaluate(user, budget))).collect()
+            self.flags.values().map(|flag| (&**flag, flag.evaluate(user, budget))).collect()
         })
     }
 }

@@ -2,9 +2,10 @@
 //!
 //! This crate is internal: its API may change in any release.
 //!
-//! An engine is built once from a document, and is then shared. Each flag fails alone: if it does not compile, if the
-//! engine has no memory left for it, or if its evaluation exceeds the [`Budget`]. A [`Review`] finds such flags before
-//! a client does. No error quotes a context, because a context is personal data.
+//! An engine is built once from a document, and is then shared. The engine of the next version shares the unchanged flags.
+//!
+//! Each flag fails alone: if it does not compile, if the engine has no memory left for it, or if its evaluation exceeds
+//! the [`Budget`]. A [`Review`] finds such flags before a client does. No error quotes a context, because a context is personal data.
 
 mod budget;
 mod context;
@@ -12,6 +13,7 @@ mod engine;
 pub mod explain;
 pub mod flagd;
 mod guard;
+mod memo;
 mod pattern;
 mod review;
 pub mod statsig;

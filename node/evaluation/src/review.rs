@@ -2,9 +2,6 @@
 //!
 //! A review remembers each flag by the hash of its text, so the next review compiles only what has changed.
 
-use std::collections::HashMap;
-use std::hash::{DefaultHasher, Hash, Hasher as _};
-
 use meridian_flags::json::path::Path;
 use meridian_flags::objects::{Id, REST};
 use meridian_model::Format;
@@ -20,6 +17,7 @@ pub(crate) const COMPILING_OPERATORS: usize = 64;
 pub struct Review {
     faults: Vec<Fault>,
     flagd: flagd::review::Known,
+    statsig: statsig::review::Known,
     unleash: unleash::review::Known,
 }
 
@@ -35,9 +33,6 @@ pub struct Fault {
     /// No reader notices the fault of a flag that is switched off.
     pub is_enabled: bool,
 }
-
-/// Results by the hash of their input.
-pub(crate) struct Memo<T>(HashMap<u64, T>);
 
 impl Review {
     /// Whether nodes evaluate the flags of this format.
@@ -56,7 +51,7 @@ impl Review {
         let faults = with_stack(COMPILING_OPERATORS, || match Engine::of(format) {
             Some(Engine::Flagd) => review.flagd.review(document, &earlier.flagd),
             Some(Engine::Unleash) => review.unleash.review(document, &earlier.unleash),
-            Some(Engine::Statsig) => statsig::review::review(document, knows_countries),
+            Some(Engine::Statsig) => review.statsig.review(document, &earlier.statsig, knows_countries),
             None => Ok(Vec::new()),
         });
         review.faults = faults.unwrap_or_else(|error| {
@@ -86,35 +81,9 @@ impl Review {
     pub fn memory_bytes(&self) -> usize {
         let faults =
             self.faults.iter().map(|it| size_of::<Fault>() + it.id.len() + it.path.len() + it.message.len());
-        faults.sum::<usize>() + self.flagd.memory_bytes() + self.unleash.memory_bytes()
+        faults.sum::<usize>()
+            + self.flagd.memory_bytes()
+            + self.statsig.memory_bytes()
+            + self.unleash.memory_bytes()
     }
-}
-
-impl<T: Clone> Memo<T> {
-    /// The result for this input, from `earlier` if that has it.
-    pub(crate) fn get(&mut self, earlier: &Self, input: impl Hash, make: impl FnOnce() -> T) -> T {
-        let key = hash(input);
-        self.0.entry(key).or_insert_with(|| earlier.0.get(&key).cloned().unwrap_or_else(make)).clone()
-    }
-
-    pub(crate) fn has(&self, input: impl Hash) -> bool {
-        self.0.contains_key(&hash(input))
-    }
-
-    /// `inner_bytes` gives what a result holds outside of itself.
-    pub(crate) fn memory_bytes(&self, inner_bytes: impl Fn(&T) -> usize) -> usize {
-        self.0.capacity() * size_of::<(u64, T)>() + self.0.values().map(inner_bytes).sum::<usize>()
-    }
-}
-
-impl<T> Default for Memo<T> {
-    fn default() -> Self {
-        Self(HashMap::new())
-    }
-}
-
-pub(crate) fn hash(input: impl Hash) -> u64 {
-    let mut hasher = DefaultHasher::new();
-    input.hash(&mut hasher);
-    hasher.finish()
 }

@@ -30,6 +30,7 @@ use project::Project;
 pub use user::{CountryOf, UnknownCountry, User, Visit};
 
 /// A compiled project.
+#[derive(Default)]
 pub struct Engine {
     project: Project,
     source_bytes: usize,
@@ -38,8 +39,13 @@ pub struct Engine {
 impl Engine {
     /// Blocks.
     pub fn new(document: &[u8]) -> Result<Self, Unreadable> {
+        Self::default().edited(document)
+    }
+
+    /// Equals a new engine of another document, and reads only the specs that differ. Blocks.
+    pub fn edited(&self, document: &[u8]) -> Result<Self, Unreadable> {
         with_stack(COMPILING_OPERATORS, || {
-            let project = Project::new(document)?;
+            let project = self.project.edited(document)?;
             // The first request would otherwise compile them outside of the budget.
             project.conditions.iter().for_each(|condition| condition.compile_pattern());
             Ok(Self { project, source_bytes: document.len() })
@@ -62,9 +68,8 @@ impl Engine {
         self.source_bytes <= MAX_QUICK_RULE_BYTES && !self.project.conditions.iter().any(is_slow)
     }
 
-    /// An estimate. A short item of a list takes about 16 times its text.
+    /// An estimate.
     pub fn memory_bytes(&self) -> usize {
-        let conditions = self.project.conditions.iter().map(condition::Condition::memory_bytes);
-        4 * self.source_bytes + conditions.sum::<usize>()
+        self.project.memory_bytes(self.source_bytes)
     }
 }

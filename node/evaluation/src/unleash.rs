@@ -6,12 +6,14 @@
 //! A strategy that only the application knows passes no user, and neither does `applicationHostname`.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use serde::Serialize;
 use unleash_types::client_features::{FeatureDependency, Payload};
 
 use crate::budget::{Exceeded, Meter, text_steps};
 use crate::guard::with_stack;
+use crate::memo::Memo;
 use crate::pattern::{Pattern, Source};
 use crate::review::COMPILING_OPERATORS;
 use crate::{Budget, MAX_QUICK_RULE_BYTES, Unreadable};
@@ -29,15 +31,17 @@ mod variants;
 
 pub(crate) use additions::new_flaw;
 use audit::Audit;
-use document::{Constraint, Document, Feature, Strategy};
+use document::{Compiled, Constraint, Document, Feature, Strategy};
 pub use user::User;
 use variants::Variant;
 
 /// Compiled rules take this many times the bytes of their JSON, at most.
 const BYTES_PER_DOCUMENT_BYTE: usize = 12;
 
+#[derive(Default)]
 pub struct Engine {
-    features: BTreeMap<String, Feature>,
+    features: BTreeMap<String, Arc<Feature>>,
+    compiled: Memo<Arc<Compiled<Arc<Feature>>>>,
     segments: HashMap<i32, Vec<Constraint>>,
     /// Lacks those that match nothing.
     patterns: HashMap<Source, Pattern>,
@@ -85,12 +89,24 @@ struct Outcome<'a> {
 
 impl Engine {
     pub fn new(document: &[u8]) -> Result<Self, Unreadable> {
-        let published = Document::read(document)?;
-        Ok(with_stack(COMPILING_OPERATORS, || Self::compile(&published, document.len())))
+        Self::default().edited(document)
     }
 
-    fn compile(published: &Document<'_>, document_bytes: usize) -> Self {
-        let features: Vec<_> = published.features().map(document::feature_if_enabled).collect();
+    /// Equals a new engine of another document, and compiles only the features that differ.
+    pub fn edited(&self, document: &[u8]) -> Result<Self, Unreadable> {
+        let published = Document::read(document)?;
+        Ok(with_stack(COMPILING_OPERATORS, || self.compile(&published, document.len())))
+    }
+
+    fn compile(&self, published: &Document<'_>, document_bytes: usize) -> Self {
+        let mut compiled = Memo::default();
+        let features = published.features().map(|source| {
+            compiled.get(&self.compiled, source, || {
+                let Compiled { value, needs } = document::feature_if_enabled(source);
+                Arc::new(Compiled { value: Arc::new(value), needs })
+            })
+        });
+        let features: Vec<_> = features.collect();
         let used = audit::used_segments(features.iter().map(|feature| &feature.needs));
         let segments = published.segments().filter(|listed| used.contains(&listed.id));
         let segments: Vec<_> = segments.map(|listed| (listed.id, document::segment(listed.source))).collect();
@@ -103,10 +119,13 @@ impl Engine {
         let patterns =
             audit.usable_patterns().filter_map(|source| Some((source.clone(), source.compile().ok()?)));
         let patterns: HashMap<_, _> = patterns.collect();
-        let is_off: Vec<_> = features.iter().map(|feature| audit.turns_off(&feature.needs)).collect();
-        let features = features.into_iter().zip(is_off).map(|(compiled, is_off)| {
-            let feature = if is_off { compiled.value.switched_off() } else { compiled.value };
-            (compiled.needs.name, feature)
+        let features = features.iter().zip(published.features()).map(|(feature, source)| {
+            let value = if audit.turns_off(&feature.needs) {
+                Arc::new(document::feature_switched_off(source))
+            } else {
+                feature.value.clone()
+            };
+            (feature.needs.name.clone(), value)
         });
         let features: BTreeMap<_, _> = features.collect();
         let pattern_bytes: usize = patterns.values().map(Pattern::memory_bytes).sum();
@@ -114,6 +133,7 @@ impl Engine {
             features.iter().map(|(name, feature)| name.len() + feature.answer_bytes()).sum();
         Self {
             features,
+            compiled,
             segments: segments.into_iter().map(|(id, segment)| (id, segment.value)).collect(),
             patterns,
             memory_bytes: BYTES_PER_DOCUMENT_BYTE * document_bytes + pattern_bytes,

@@ -11,10 +11,10 @@ use serde_json::Value;
 use super::operators::Hashing;
 use super::outline::{Evaluators, REFERENCE};
 use super::rules::{LOOPS, Rule};
-use super::set::{self, FlagOutline, Listed, PublishedFlag, Set};
+use super::set::{FlagOutline, Listed, PublishedFlag, Set};
 use super::{Failure, User};
 use crate::explain::judge::short;
-use crate::review::{Memo, hash};
+use crate::memo::{Memo, hash};
 use crate::{Budget, Context, Fault, Unreadable};
 
 /// Far more groups or roles than a user has, and a quarter of what fits into a context.
@@ -44,13 +44,7 @@ struct Prober<'a> {
 impl Known {
     pub(crate) fn review(&mut self, document: &[u8], earlier: &Self) -> Result<Vec<Fault>, Unreadable> {
         let set = Set::read(document)?;
-        let outlines: Vec<_> = set
-            .flags
-            .iter()
-            .map(|Listed { source, .. }| {
-                self.outlines.get(&earlier.outlines, source, || Arc::new(set::outline(source)))
-            })
-            .collect();
+        let outlines = set.outlines(&mut self.outlines, &earlier.outlines);
         let admitted = set.admit(outlines.iter().map(Arc::as_ref));
         let evaluators = hash(set.evaluators_source);
         let mut prober = Prober { evaluators: &set.evaluators, steps: 0 };

@@ -1,6 +1,7 @@
 //! A flag set as it is published. Each flag is read apart, so that one that cannot be read fails alone.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use serde::Deserialize;
 use serde_json::Value;
@@ -8,6 +9,7 @@ use serde_json::value::RawValue;
 
 use super::outline::{Evaluators, Flaw, Outline};
 use crate::budget::affordable;
+use crate::memo::Memo;
 use crate::{Context, MAX_ENGINE_BYTES, Unreadable};
 
 pub(super) struct Set<'a> {
@@ -15,7 +17,7 @@ pub(super) struct Set<'a> {
     pub(super) evaluators: Evaluators,
     pub(super) evaluators_source: &'a str,
     pub(super) metadata: Context,
-    metadata_bytes: usize,
+    pub(super) metadata_source: &'a str,
 }
 
 pub(super) struct Listed<'a> {
@@ -68,8 +70,19 @@ impl<'a> Set<'a> {
             evaluators: Evaluators::new(serde_json::from_str(evaluators_source)?),
             evaluators_source,
             metadata: metadata(set.metadata),
-            metadata_bytes: set.metadata.map_or(0, |metadata| metadata.get().len()),
+            metadata_source: set.metadata.map_or("", RawValue::get),
         })
+    }
+
+    pub(super) fn outlines(
+        &self,
+        memo: &mut Memo<Arc<FlagOutline>>,
+        earlier: &Memo<Arc<FlagOutline>>,
+    ) -> Vec<Arc<FlagOutline>> {
+        self.flags
+            .iter()
+            .map(|flag| memo.get(earlier, flag.source, || Arc::new(outline(flag.source))))
+            .collect()
     }
 
     /// For each flag, the memory that it adds to the engine, or why the engine leaves it out.
@@ -77,7 +90,7 @@ impl<'a> Set<'a> {
         let costs: Vec<_> = flags
             .map(|flag| {
                 let rule_bytes = if flag.is_enabled { self.rule_bytes(flag)? } else { 0 };
-                Ok(rule_bytes + self.metadata_bytes)
+                Ok(rule_bytes + self.metadata_source.len())
             })
             .collect();
         let bytes: Vec<_> = costs.iter().map(|cost| *cost.as_ref().unwrap_or(&0)).collect();

@@ -55,10 +55,11 @@ impl Subject {
                 continue;
             }
             unvisited.extend(project.dependencies(id));
-            let has_share = |rule: &&Rule| rule.pass_percentage != 0.0 && rule.pass_percentage != 100.0;
+            let has_share =
+                |rule: &&Rule| rule.terms.pass_percentage != 0.0 && rule.terms.pass_percentage != 100.0;
             let shares = project.specs[id].rules.iter().filter(has_share);
             let mut read: Vec<_> =
-                shares.map(|rule| (id_attributes(&rule.id_type), Some(Kind::Id))).collect();
+                shares.map(|rule| (id_attributes(&rule.terms.id_type), Some(Kind::Id))).collect();
             for comparison in project.conditions_of(id).filter_map(|it| it.comparison()) {
                 read.push((attributes_of(&comparison.source), kind(comparison)));
                 attributes.sources.extend(looked_up_from(&comparison.source));
@@ -188,7 +189,7 @@ impl Narrator<'_> {
                     let rules = &self.project.specs[spec].rules;
                     let rule = &rules[rules.partition_point(|rule| rule.index < index)];
                     if bucket.is_some() {
-                        self.check_id(&self.spelling(&id_attributes(&rule.id_type)))?;
+                        self.check_id(&self.spelling(&id_attributes(&rule.terms.id_type)))?;
                     }
                     if spec == subject {
                         outcomes.resize(index, switched_off());
@@ -209,7 +210,7 @@ impl Narrator<'_> {
             return if verdict == Verdict::OutsideShare { outcome.empty_share() } else { outcome };
         };
         let mut outcome = outcome.at((bucket + 1) as f64 / 100.0, verdict == Verdict::Passes);
-        let id = self.spelling(&id_attributes(&rule.id_type));
+        let id = self.spelling(&id_attributes(&rule.terms.id_type));
         if self.given.get(&id).is_none() {
             outcome.because += &format!(", like all users without {}", short(&id));
             outcome = outcome.without_id(Some(&id));

@@ -4,6 +4,7 @@
 //! keeps no rule and no override.
 
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use meridian_flags::objects::Type;
 use serde::Deserialize;
@@ -17,10 +18,12 @@ use super::name::Name;
 use super::user::Field;
 use crate::Unreadable;
 use crate::explain::judge::short;
+use crate::memo::Memo;
 
 pub(super) type SpecId = usize;
 pub(super) type ConditionId = usize;
 
+#[derive(Default)]
 pub(super) struct Project {
     /// Gates, configs, layers and bandits, each sorted by name.
     pub(super) specs: Vec<Spec>,
@@ -32,12 +35,14 @@ pub(super) struct Project {
     /// The tier of a user who names none.
     pub(super) default_tier: Value,
     pub(super) app_id: Value,
+    /// For the next version of the document.
+    unlinked: Memo<Arc<UnlinkedSpec>>,
 }
 
 pub(super) struct Spec {
     pub(super) of_type: Type,
-    pub(super) name: Name,
-    pub(super) facts: Facts,
+    pub(super) name: Arc<Name>,
+    pub(super) facts: Arc<Facts>,
     pub(super) rules: Vec<Rule>,
     pub(super) overrides: Vec<Override>,
     /// Holds for every user.
@@ -65,19 +70,33 @@ pub(super) struct Facts {
     rules: Vec<PublishedRule>,
 }
 
+/// What follows from a spec's own text.
+struct UnlinkedSpec {
+    name: Arc<Name>,
+    facts: Arc<Facts>,
+    rules: Vec<Arc<Terms>>,
+}
+
 pub(super) struct Rule {
     /// Its place in the document, from 0.
     pub(super) index: usize,
+    pub(super) terms: Arc<Terms>,
+    pub(super) conditions: Vec<ConditionId>,
+    /// The experiment that decides for the rule's users.
+    pub(super) delegate: Option<SpecId>,
+}
+
+/// What follows from a rule's own text.
+pub(super) struct Terms {
     pub(super) id: String,
     pub(super) salt: String,
     pub(super) id_type: Field,
-    pub(super) conditions: Vec<ConditionId>,
     pub(super) pass_percentage: f64,
     pub(super) value: Box<RawValue>,
     pub(super) group_name: Option<String>,
     pub(super) is_experiment_group: bool,
-    /// The experiment that decides for the rule's users.
-    pub(super) delegate: Option<SpecId>,
+    condition_keys: Vec<String>,
+    delegate_name: Option<String>,
 }
 
 /// Gives some users another spec, as a release pipeline does.
@@ -110,10 +129,13 @@ pub(super) struct Reference {
 
 #[derive(Default, Deserialize)]
 #[serde(default)]
-struct Published {
-    feature_gates: BTreeMap<String, Facts>,
-    dynamic_configs: BTreeMap<String, Facts>,
-    layer_configs: BTreeMap<String, Facts>,
+struct Published<'a> {
+    #[serde(borrow)]
+    feature_gates: BTreeMap<String, &'a RawValue>,
+    #[serde(borrow)]
+    dynamic_configs: BTreeMap<String, &'a RawValue>,
+    #[serde(borrow)]
+    layer_configs: BTreeMap<String, &'a RawValue>,
     cmab_configs: Option<BTreeMap<String, PublishedBandit>>,
     condition_map: BTreeMap<String, condition::Published>,
     overrides: Option<HashMap<String, Vec<PublishedOverride>>>,
@@ -174,35 +196,47 @@ struct Linker<'a> {
 
 impl Project {
     pub(super) fn new(document: &[u8]) -> Result<Self, Unreadable> {
-        let published: Published = serde_json::from_slice(document)?;
-        let bandits = published.cmab_configs.unwrap_or_default().into_iter();
-        let bandits = bandits
-            .map(|(name, it)| (name, Facts { enabled: true, targets: it.targets, ..Facts::default() }));
-        let mut specs = Vec::new();
-        let mut published_rules = Vec::new();
+        Self::default().edited(document)
+    }
+
+    /// Equals a new project of another document, and reads only the specs that differ. It links all of them again.
+    pub(super) fn edited(&self, document: &[u8]) -> Result<Self, Unreadable> {
+        let published: Published<'_> = serde_json::from_slice(document)?;
+        let mut unlinked = Memo::default();
+        let mut listed = Vec::new();
         for (of_type, map) in [
             (Type::Gate, published.feature_gates),
             (Type::Config, published.dynamic_configs),
             (Type::Layer, published.layer_configs),
-            (Type::Bandit, bandits.collect()),
         ] {
-            for (name, mut facts) in map {
-                published_rules.push(std::mem::take(&mut facts.rules));
-                let flaw = (of_type == Type::Bandit).then_some(Flaw::Bandit);
-                let name = Name::new(&name);
-                specs.push(Spec { of_type, name, facts, rules: Vec::new(), overrides: Vec::new(), flaw });
+            for (name, source) in map {
+                let read = || serde_json::from_str(source.get()).map(|facts| UnlinkedSpec::new(&name, facts));
+                listed.push((of_type, unlinked.try_get(&self.unlinked, (&name, source.get()), read)?));
             }
         }
+        for (name, bandit) in published.cmab_configs.unwrap_or_default() {
+            let facts = Facts { enabled: true, targets: bandit.targets, ..Facts::default() };
+            listed.push((Type::Bandit, UnlinkedSpec::new(&name, facts)));
+        }
+        let specs = listed.iter().map(|(of_type, spec)| Spec {
+            of_type: *of_type,
+            name: spec.name.clone(),
+            facts: spec.facts.clone(),
+            rules: Vec::new(),
+            overrides: Vec::new(),
+            flaw: (*of_type == Type::Bandit).then_some(Flaw::Bandit),
+        });
+        let mut specs: Vec<_> = specs.collect();
 
         let mut linker = Linker::new(Names::of(&specs), published.condition_map);
         let published_override_rules = published.override_rules.unwrap_or_default();
         let override_rule_ids: HashMap<String, usize> =
             published_override_rules.keys().cloned().zip(0..).collect();
-        let override_rules = linker.rules(published_override_rules.into_values());
+        let override_rules = linker.rules(published_override_rules.into_values().map(Terms::new));
         let published_overrides = published.overrides.unwrap_or_default();
         let mut compiled = Vec::new();
-        for (spec, rules) in specs.iter().zip(published_rules) {
-            let mut rules = linker.rules(rules);
+        for (spec, (_, own)) in specs.iter().zip(&listed) {
+            let mut rules = linker.rules(own.rules.iter().cloned());
             rules.retain(|rule| spec.facts.enabled || !spec.is_forced() && linker.asks_holdout(rule, &specs));
             let overrides = if spec.is_forced() { None } else { published_overrides.get(&*spec.name.plain) };
             let overrides = overrides.into_iter().flatten();
@@ -226,9 +260,15 @@ impl Project {
             stores,
             default_tier: published.default_environment,
             app_id: published.app_id,
+            unlinked,
         };
         project.order = flaw::check_depths(&mut project);
         Ok(project)
+    }
+
+    /// An estimate. A short item of a list takes about 16 times its text.
+    pub(super) fn memory_bytes(&self, document_bytes: usize) -> usize {
+        4 * document_bytes + self.conditions.iter().map(Condition::memory_bytes).sum::<usize>()
     }
 
     /// The conditions of a spec's rules and overrides, with repetitions.
@@ -244,6 +284,29 @@ impl Project {
         let asked = self.conditions_of(id).filter_map(Condition::dependency);
         let delegates = spec.rules.iter().filter_map(|rule| rule.delegate);
         asked.chain(delegates).chain(spec.overrides.iter().map(|it| it.replacement))
+    }
+}
+
+impl UnlinkedSpec {
+    fn new(name: &str, mut facts: Facts) -> Arc<Self> {
+        let rules = std::mem::take(&mut facts.rules).into_iter().map(Terms::new).collect();
+        Arc::new(Self { name: Arc::new(Name::new(name)), facts: Arc::new(facts), rules })
+    }
+}
+
+impl Terms {
+    fn new(rule: PublishedRule) -> Arc<Self> {
+        Arc::new(Self {
+            salt: rule.salt.unwrap_or_else(|| rule.id.clone()),
+            id: rule.id,
+            id_type: Field::of_id_type(rule.id_type),
+            pass_percentage: rule.pass_percentage,
+            value: rule.return_value,
+            group_name: rule.group_name,
+            is_experiment_group: rule.is_experiment_group.unwrap_or_default(),
+            condition_keys: rule.conditions,
+            delegate_name: rule.config_delegate,
+        })
     }
 }
 
@@ -292,28 +355,25 @@ impl<'a> Linker<'a> {
         Self { names, conditions, condition_ids }
     }
 
-    fn rules(&mut self, published: impl IntoIterator<Item = PublishedRule>) -> Vec<Rule> {
-        let rule = |(index, rule): (usize, PublishedRule)| Rule {
+    fn rules(&mut self, unlinked: impl Iterator<Item = Arc<Terms>>) -> Vec<Rule> {
+        let rule = |(index, terms): (usize, Arc<Terms>)| Rule {
             index,
-            salt: rule.salt.unwrap_or_else(|| rule.id.clone()),
-            id: rule.id,
-            id_type: Field::of_id_type(rule.id_type),
-            conditions: rule.conditions.into_iter().map(|key| self.condition(key)).collect(),
-            pass_percentage: rule.pass_percentage,
-            value: rule.return_value,
-            group_name: rule.group_name,
-            is_experiment_group: rule.is_experiment_group.unwrap_or_default(),
-            delegate: rule.config_delegate.and_then(|name| self.names.config(&name)),
+            conditions: terms.condition_keys.iter().map(|key| self.condition(key)).collect(),
+            delegate: terms.delegate_name.as_deref().and_then(|name| self.names.config(name)),
+            terms,
         };
-        published.into_iter().enumerate().map(rule).collect()
+        unlinked.enumerate().map(rule).collect()
     }
 
-    fn condition(&mut self, key: String) -> ConditionId {
-        *self.condition_ids.entry(key).or_insert_with_key(|key| {
-            let test = Test::Flawed(Flaw::MissingCondition(short(key)));
-            self.conditions.push(Condition { key: key.clone(), test });
-            self.conditions.len() - 1
-        })
+    fn condition(&mut self, key: &str) -> ConditionId {
+        if let Some(id) = self.condition_ids.get(key) {
+            return *id;
+        }
+        let id = self.conditions.len();
+        self.conditions
+            .push(Condition { key: key.to_owned(), test: Test::Flawed(Flaw::MissingCondition(short(key))) });
+        self.condition_ids.insert(key.to_owned(), id);
+        id
     }
 
     fn asks_holdout(&self, rule: &Rule, specs: &[Spec]) -> bool {

@@ -16,8 +16,29 @@ enum Cause<'a> {
     Condition(&'a str, &'a Flaw),
 }
 
-pub(crate) fn review(document: &[u8], knows_countries: bool) -> Result<Vec<Fault>, Unreadable> {
-    let project = Project::new(document)?;
+#[derive(Default)]
+pub(crate) struct Known {
+    project: Project,
+    document_bytes: usize,
+}
+
+impl Known {
+    pub(crate) fn review(
+        &mut self,
+        document: &[u8],
+        earlier: &Self,
+        knows_countries: bool,
+    ) -> Result<Vec<Fault>, Unreadable> {
+        *self = Self { project: earlier.project.edited(document)?, document_bytes: document.len() };
+        Ok(faults(&self.project, knows_countries))
+    }
+
+    pub(crate) fn memory_bytes(&self) -> usize {
+        self.project.memory_bytes(self.document_bytes)
+    }
+}
+
+fn faults(project: &Project, knows_countries: bool) -> Vec<Fault> {
     let own_cause = |id: SpecId| {
         let in_condition = || {
             project.conditions_of(id).find_map(|condition| match &condition.test {
@@ -51,7 +72,7 @@ pub(crate) fn review(document: &[u8], knows_countries: bool) -> Result<Vec<Fault
             format!("browsers and phones may not get {}, because {flaw}: {}", short(&id), flaw.way_out());
         Some(Fault { id, path, message, is_enabled: spec.facts.enabled })
     });
-    Ok(faults.collect())
+    faults.collect()
 }
 
 fn condition_path(key: &str) -> String {

@@ -153,12 +153,12 @@ impl<'a> Walk<'a> {
                 return self.delegated(result, delegate, meter);
             }
             if verdict == Verdict::Passes {
-                result.value = Cow::Borrowed(&rule.value);
-                result.is_passed = rule.value.get() != "false";
+                result.value = Cow::Borrowed(&rule.terms.value);
+                result.is_passed = rule.terms.value.get() != "false";
             }
-            result.rule_id = &rule.id;
-            result.group_name = rule.group_name.as_deref();
-            result.is_experiment_group = rule.is_experiment_group;
+            result.rule_id = &rule.terms.id;
+            result.group_name = rule.terms.group_name.as_deref();
+            result.is_experiment_group = rule.terms.is_experiment_group;
             result.is_active = Some(spec.facts.is_active.unwrap_or_default());
             break;
         }
@@ -220,17 +220,17 @@ impl<'a> Walk<'a> {
             result.exposures.append(&mut pending);
             match (verdict, rule.delegate) {
                 (Verdict::Fails | Verdict::OutsideShare, _) => {}
-                (Verdict::Passes, None) => passed.push((&rule.id, Cow::Borrowed(&rule.value))),
+                (Verdict::Passes, None) => passed.push((&rule.terms.id, Cow::Borrowed(&rule.terms.value))),
                 (Verdict::Passes, Some(delegate)) if !passed.is_empty() => {
                     pending = self.spec(delegate, meter)?.exposures;
                 }
                 (Verdict::Passes, Some(delegate)) => {
                     let given = self.spec(delegate, meter)?;
-                    passed.push((&rule.id, given.value));
+                    passed.push((&rule.terms.id, given.value));
                     result.exposures.extend(given.exposures);
-                    result.rule_id = &rule.id;
+                    result.rule_id = &rule.terms.id;
                     result.group_name = given.group_name;
-                    result.is_experiment_group = rule.is_experiment_group;
+                    result.is_experiment_group = rule.terms.is_experiment_group;
                     result.explicit_parameters =
                         self.project.specs[delegate].facts.explicit_parameters.as_deref();
                     result.delegate = Some(delegate);
@@ -399,10 +399,10 @@ impl<'a> Walk<'a> {
 
     /// From 0 to 9,999. `None` for a rule that takes all users or none.
     fn bucket(&self, spec: &Spec, rule: &Rule, meter: &mut Meter) -> Result<Option<u64>, Exceeded> {
-        if rule.pass_percentage == 0.0 || rule.pass_percentage == 100.0 {
+        if rule.terms.pass_percentage == 0.0 || rule.terms.pass_percentage == 100.0 {
             return Ok(None);
         }
-        Ok(Some(self.hash(&[&spec.facts.salt, &rule.salt], &rule.id_type, meter)? % 10_000))
+        Ok(Some(self.hash(&[&spec.facts.salt, &rule.terms.salt], &rule.terms.id_type, meter)? % 10_000))
     }
 
     /// SDKs hash a missing id as an empty one.
@@ -427,7 +427,8 @@ impl<'a> Walk<'a> {
 
 impl Rule {
     fn takes(&self, bucket: Option<u64>) -> bool {
-        bucket.map_or(self.pass_percentage == 100.0, |bucket| (bucket as f64) < self.pass_percentage * 100.0)
+        let percentage = self.terms.pass_percentage;
+        bucket.map_or(percentage == 100.0, |bucket| (bucket as f64) < percentage * 100.0)
     }
 }
 

@@ -120,11 +120,6 @@ impl<'a> Document<'a> {
 }
 
 impl Feature {
-    /// It keeps its dependencies and variants, because they count for its children.
-    pub(super) fn switched_off(self) -> Self {
-        Self { is_enabled: false, strategies: Vec::new(), ..self }
-    }
-
     pub(super) fn answer_bytes(&self) -> usize {
         let variants = self.strategies.iter().flat_map(|strategy| &strategy.variants).chain(&self.variants);
         FEATURE_BYTES + variants.map(Variants::answer_bytes).max().unwrap_or(0)
@@ -148,6 +143,11 @@ impl Needs {
 /// Leaves out the strategies of a disabled feature, which thus costs nothing.
 pub(super) fn feature_if_enabled(source: &str) -> Compiled<Feature> {
     feature(source, |is_enabled| is_enabled)
+}
+
+/// It keeps its dependencies and variants, because they count for its children.
+pub(super) fn feature_switched_off(source: &str) -> Feature {
+    Feature { is_enabled: false, ..feature(source, |_| false).value }
 }
 
 /// What a feature needs now, or once it is enabled.

@@ -9,8 +9,8 @@ use super::audit::{Audit, Effect, Finding};
 use super::document::{self, Document, Needs};
 use super::flaw::Flaw;
 use crate::explain::judge::short;
+use crate::memo::Memo;
 use crate::pattern::Unusable;
-use crate::review::Memo;
 use crate::{Fault, Unreadable};
 
 #[derive(Default)]

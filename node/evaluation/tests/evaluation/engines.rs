@@ -1,6 +1,7 @@
-//! The engines of flagd and Unleash. `node/tests/sdk/agreement.py` compares them with the real SDKs.
+//! The engines of the three formats. `node/tests/sdk/agreement.py` compares them with the real SDKs.
 
-use meridian_evaluation::{Budget, Context, flagd, unleash};
+use meridian_evaluation::explain::Surroundings;
+use meridian_evaluation::{Budget, Context, flagd, statsig, unleash};
 use serde_json::{Value, json};
 
 fn context(value: &Value) -> Context {
@@ -252,4 +253,68 @@ fn unleash_segments_and_patterns_are_paid_for_once_and_disabled_features_not_at_
     assert_eq!(enabled(&many, &json!({"userId": "7", "email": "ann@example.org"})), "");
     assert!(many.memory_bytes() < one.memory_bytes() * 3 / 2);
     assert!(disabled.memory_bytes() < one.memory_bytes());
+}
+
+#[test]
+fn edited_flagd_engine_follows_the_evaluators_and_the_metadata_of_an_unchanged_flag() {
+    let set = |plan: &str, team: &str| {
+        let flag =
+            json!({"state": "ENABLED", "variants": {"true": 1, "false": 0}, "targeting": {"$ref": "paid"}});
+        let paid = json!({"==": [{"var": "plan"}, plan]});
+        json!({"flags": {"f": flag, "g": flag}, "$evaluators": {"paid": paid}, "metadata": {"team": team}})
+            .to_string()
+    };
+    let first = flagd::Engine::new(set("pro", "web").as_bytes()).unwrap();
+    let edited = |plan, team| first.edited(set(plan, team).as_bytes()).unwrap();
+    assert!(std::ptr::eq(first.flag("g").unwrap(), edited("pro", "web").flag("g").unwrap()));
+    assert_eq!(first.flag("g").unwrap().key, "g");
+    assert_eq!(
+        [&first, &edited("gold", "web")].map(|it| variant(it, &json!({"plan": "pro"}))),
+        ["true", "false"]
+    );
+    assert_eq!(edited("pro", "app").flag("f").unwrap().metadata.as_ref().unwrap().get(), r#"{"team":"app"}"#);
+}
+
+#[test]
+fn edited_unleash_engine_follows_the_segment_of_an_unchanged_feature() {
+    let document = |constraint: Value| {
+        let staff = feature("staff", &json!([{"name": "default", "segments": [1]}]));
+        json!({"features": [staff], "segments": [{"id": 1, "constraints": [constraint]}]}).to_string()
+    };
+    let only = |id: &str| json!({"contextName": "userId", "operator": "IN", "values": [id]});
+    let mut engine = unleash::Engine::default();
+    for (constraint, expected) in
+        [(only("7"), "staff"), (only("8"), ""), (json!(7), ""), (only("7"), "staff")]
+    {
+        engine = engine.edited(document(constraint).as_bytes()).unwrap();
+        assert_eq!(enabled(&engine, &json!({"userId": "7"})), expected);
+    }
+}
+
+#[test]
+fn edited_statsig_engine_answers_as_a_new_one() {
+    let answer = |engine: &statsig::Engine| {
+        let user = serde_json::from_value(json!({"userID": "ann", "email": "ann@example.com"})).unwrap();
+        let (device, visit, hash) = (&Default::default(), Default::default(), statsig::NameHash::None);
+        let question = statsig::Question { user: &user, device, visit, hash, targets: None };
+        let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
+        String::from_utf8(engine.answer(&question, &surroundings, &mut Budget::full()).members).unwrap()
+    };
+    let whole: Value = serde_json::from_str(include_str!("statsig.json")).unwrap();
+    let first = statsig::Engine::new(whole.to_string().as_bytes()).unwrap();
+    // Each removal moves the numbers by which the other specs are linked.
+    for part in ["feature_gates", "dynamic_configs", "condition_map"] {
+        for name in whole[part].as_object().unwrap().keys() {
+            let mut document = whole.clone();
+            document[part].as_object_mut().unwrap().remove(name);
+            let text = document.to_string();
+            let edited = first.edited(text.as_bytes()).unwrap();
+            assert_eq!(
+                answer(&edited),
+                answer(&statsig::Engine::new(text.as_bytes()).unwrap()),
+                "without {name}"
+            );
+            assert_eq!(answer(&edited.edited(whole.to_string().as_bytes()).unwrap()), answer(&first));
+        }
+    }
 }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_evaluation::Unreadable;
-use meridian_model::{Digest, Name};
+use meridian_model::{Digest, EnvironmentRef, Name};
 use meridian_replication::reads::catalog::Served;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::registry::Registry;
@@ -34,14 +34,17 @@ const BUILDERS: usize = 2;
 const ANSWERS_BYTES: usize = 64 << 20;
 
 /// The engine of one format.
-pub(crate) trait Engine: Any + Send + Sync + Sized {
-    fn build(document: &[u8]) -> Result<Self, Unreadable>;
+pub(crate) trait Engine: Any + Send + Sync + Default {
+    /// `earlier` only saves time.
+    fn build(document: &[u8], earlier: &Self) -> Result<Self, Unreadable>;
 
     fn weight_bytes(&self) -> usize;
 }
 
 pub struct Evaluations {
     engines: Arc<Table<(Digest, TypeId), Entry>>,
+    /// The last one that each environment has built. It outlives its release, because the next one shares its flags.
+    latest: Arc<Table<EnvironmentRef, Entry>>,
     builders: Workers,
     evaluators: Workers,
     answers: CapacityPool,
@@ -84,11 +87,17 @@ fn charge((digest, _): &(Digest, TypeId), entry: &Entry) -> Charge {
     Charge { owner: Owner::Document(*digest), kind: Kind::Engine, bytes: entry.bytes }
 }
 
+/// An engine that is still served counts twice. This entry is soon cold, so it goes first if the budget is full.
+fn charge_latest(at: &EnvironmentRef, entry: &Entry) -> Charge {
+    Charge { owner: Owner::Environment(at.clone()), kind: Kind::Engine, bytes: entry.bytes }
+}
+
 impl Evaluations {
     pub fn new(derived: &Derived, metrics: Metrics) -> Self {
         let cores = std::thread::available_parallelism().map_or(1, usize::from);
         Self {
             engines: Arc::new(Table::new(derived, charge)),
+            latest: Arc::new(Table::new(derived, charge_latest)),
             builders: Workers::new(BUILDERS, MAX_WAITING),
             evaluators: Workers::new(cores / 2, MAX_WAITING),
             answers: CapacityPool::new(ANSWERS_BYTES),
@@ -109,7 +118,7 @@ impl Evaluations {
     /// Builds the engine at the first evaluation of a document.
     pub(crate) async fn engine<E: Engine>(
         &self,
-        project: &Name,
+        at: &EnvironmentRef,
         served: &Arc<Served>,
     ) -> Result<Arc<E>, EvaluationError> {
         let key = (served.release.digest, TypeId::of::<E>());
@@ -117,10 +126,7 @@ impl Evaluations {
             Some(entry) => entry.engine,
             // Boxed, so that other evaluations do not pay for the size of this future.
             None => {
-                Box::pin(self.build::<E>(key, project, served.clone()))
-                    .await
-                    .ok_or(EvaluationError::Busy)?
-                    .engine
+                Box::pin(self.build::<E>(key, at, served.clone())).await.ok_or(EvaluationError::Busy)?.engine
             }
         };
         Ok(engine?.downcast().expect("the key has the type"))
@@ -129,29 +135,30 @@ impl Evaluations {
     async fn build<E: Engine>(
         &self,
         key: (Digest, TypeId),
-        project: &Name,
+        at: &EnvironmentRef,
         served: Arc<Served>,
     ) -> Option<Entry> {
         /// An engine without flags is not free.
         const ENTRY_BYTES: usize = 16 << 10;
-        let turn = self.builders.turn(project, MAX_WAIT).await?;
+        let turn = self.builders.turn(&at.project, MAX_WAIT).await?;
         if let Some(built_meanwhile) = self.engines.get(&key) {
             return Some(built_meanwhile);
         }
-        let engines = self.engines.clone();
-        let project = project.clone();
+        let (engines, latest, at) = (self.engines.clone(), self.latest.clone(), at.clone());
         // The work stores its result, because it continues if the client disconnects.
         let built = turn.run(move || {
             let document = served.document.open().map_err(|error| error.to_string());
-            let engine = document.and_then(|document| E::build(&document).map_err(|error| error.to_string()));
+            let earlier = latest.get(&at).and_then(|entry| entry.engine.ok()?.downcast::<E>().ok()).unwrap_or_default();
+            let engine = document.and_then(|document| E::build(&document, &earlier).map_err(|error| error.to_string()));
             let engine = engine.map_err(|cause| {
-                tracing::warn!(%project, digest = %served.release.digest, cause, "a version cannot be evaluated");
+                tracing::warn!(project = %at.project, digest = %served.release.digest, cause, "a version cannot be evaluated");
                 EvaluationError::Unfit(cause.into())
             });
             let bytes = ENTRY_BYTES + engine.as_ref().map_or(0, E::weight_bytes);
             let engine = engine.map(|engine| Arc::new(engine) as Arc<dyn Any + Send + Sync>);
             let entry = Entry { engine, bytes };
             engines.insert(key, entry.clone());
+            latest.insert(at, entry.clone());
             entry
         });
         built.await

@@ -105,8 +105,8 @@ struct AllFlags<'a> {
 }
 
 impl evaluations::Engine for Engine {
-    fn build(document: &[u8]) -> Result<Self, Unreadable> {
-        Self::new(document)
+    fn build(document: &[u8], earlier: &Self) -> Result<Self, Unreadable> {
+        earlier.edited(document)
     }
 
     fn weight_bytes(&self) -> usize {
@@ -190,7 +190,7 @@ async fn engine(
         let hint = "use the key of another environment, or publish with `meridian publish … --format flagd`";
         return Err(refusal(StatusCode::BAD_REQUEST, key, "GENERAL", text, hint));
     }
-    Ok(Some(access.evaluations.engine(&reader.environment.project, &served).await?))
+    Ok(Some(access.evaluations.engine(&reader.environment, &served).await?))
 }
 
 fn user(body: &[u8]) -> Result<User, ContextError> {

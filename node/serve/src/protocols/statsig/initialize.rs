@@ -39,8 +39,8 @@ pub(super) const ROUTE: Route = Route {
 };
 
 impl evaluations::Engine for Engine {
-    fn build(document: &[u8]) -> Result<Self, Unreadable> {
-        Self::new(document)
+    fn build(document: &[u8], earlier: &Self) -> Result<Self, Unreadable> {
+        earlier.edited(document)
     }
 
     fn weight_bytes(&self) -> usize {
@@ -86,7 +86,7 @@ async fn respond(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
         return Err(refusal(StatusCode::BAD_REQUEST, text, OTHER_FORMAT_HINT));
     }
     let engine = match &served {
-        Some(served) => access.evaluations.engine::<Engine>(&reader.environment.project, served).await?,
+        Some(served) => access.evaluations.engine::<Engine>(&reader.environment, served).await?,
         None => Engine::new(EMPTY.as_bytes()).expect("the empty project is a project").into(),
     };
 

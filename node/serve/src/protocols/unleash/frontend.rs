@@ -73,8 +73,8 @@ struct SingleToggle<'a> {
 }
 
 impl evaluations::Engine for Engine {
-    fn build(document: &[u8]) -> Result<Self, Unreadable> {
-        Self::new(document)
+    fn build(document: &[u8], earlier: &Self) -> Result<Self, Unreadable> {
+        earlier.edited(document)
     }
 
     fn weight_bytes(&self) -> usize {
@@ -113,7 +113,7 @@ async fn respond(
     };
     let access = &call.context.access;
     let served = served(&access.look_now(&reader, 0).await?.0)?.clone();
-    let engine = access.evaluations.engine::<Engine>(&reader.environment.project, &served).await?;
+    let engine = access.evaluations.engine::<Engine>(&reader.environment, &served).await?;
     let address = call.from.map(|from| from.ip());
     evaluation::respond(call, &reader, context, engine.is_quick(), move |text, budget| {
         let context =

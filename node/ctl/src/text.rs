@@ -17,14 +17,18 @@ pub(crate) fn clean(text: &str) -> Cow<'_, str> {
 /// Like [`clean`] for JSON that is indented with spaces. It keeps its value.
 pub(crate) fn clean_json(json: &str) -> String {
     let mut cleaned = String::with_capacity(json.len());
-    for c in json.chars() {
-        if is_unsafe(c) && c != '\n' {
-            cleaned += &format!("\\u{:04x}", u32::from(c))
-        } else {
-            cleaned.push(c)
+    let mut rest = json;
+    // Printable ASCII is safe, and is most of a document.
+    while let Some(at) = rest.bytes().position(|byte| !matches!(byte, b' '..=b'~' | b'\n')) {
+        let (safe, mut chars) = (&rest[..at], rest[at..].chars());
+        cleaned += safe;
+        match chars.next() {
+            Some(c) if is_unsafe(c) => cleaned += &format!("\\u{:04x}", u32::from(c)),
+            other => cleaned.extend(other),
         }
+        rest = chars.as_str();
     }
-    cleaned
+    cleaned + rest
 }
 
 /// Quotes a word for a shell, so that an operator can paste it. A plain word stays as it is.

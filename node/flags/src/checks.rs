@@ -7,7 +7,7 @@ mod breakage;
 mod payloads;
 mod rules;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 
 use serde_json::Value;
 
@@ -42,7 +42,9 @@ pub fn size(old_bytes: u64, new_bytes: u64, limits: &Limits) -> Option<Finding> 
 
 fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
     let before = old.objects().iter().filter(|object| is_counted(object));
-    let tally = Tally::new(before, |id| new.get(id).is_some(), &edits(old, new));
+    let gone: HashSet<&str> =
+        old.differing(new).into_iter().map(|id| &**id).filter(|id| new.get(id).is_none()).collect();
+    let tally = Tally::new(before, |id| !gone.contains(id), &edits(old, new));
     let all = tally.kept + tally.removed.len() as u64;
     let shares = [(rule::CHANGE_REMOVED, &tally.removed), (rule::CHANGE_BLANK, &tally.blank)];
     Comparison {
@@ -129,11 +131,11 @@ impl<'a> Tally<'a> {
 /// By id, for the objects that both documents have with different digests.
 type Edits<'a> = HashMap<&'a str, Edit>;
 
-fn edits<'a>(old: &'a Index, new: &Index) -> Edits<'a> {
+fn edits<'a>(old: &'a Index, new: &'a Index) -> Edits<'a> {
     // Many objects can share one large condition.
     let mut conditions = HashMap::new();
-    let edits = old.objects().iter().filter(|object| is_counted(object)).filter_map(|before| {
-        let after = new.get(&before.id).filter(|after| after.digest != before.digest)?;
+    let edits = old.differing(new).into_iter().filter_map(|id| {
+        let (before, after) = (old.get(id).filter(|object| is_counted(object))?, new.get(id)?);
         let of_conditions = new.conditions_of(after).into_iter().filter_map(|key| {
             let (before, after) = (old.condition(&key)?, new.condition(&key)?);
             Some(*conditions.entry(key).or_insert_with(|| Edit::between(before, after)))

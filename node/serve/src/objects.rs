@@ -15,7 +15,7 @@ use bytes::Bytes;
 use meridian_flags::formats;
 use meridian_flags::objects::{Id, Index, ObjectError, TooManyObjects};
 use meridian_model::facts::ChangedIds;
-use meridian_model::{Digest, Document, Format, Release};
+use meridian_model::{Digest, Document, EnvironmentRef, Format, Release};
 use meridian_replication::platform::offload;
 use prometheus_client::metrics::counter::Counter;
 use prometheus_client::metrics::family::Family;
@@ -83,7 +83,8 @@ type Indexed = Result<Arc<Index>, TooManyObjects>;
 struct Inner {
     indexes: Table<(Format, Digest), Indexed>,
     answers: Table<answers::Key, answers::CachedAnswer>,
-    rows: Table<(Format, Digest), Arc<[listing::Row]>>,
+    /// The latest of each environment, from which the next are made.
+    rows: Table<EnvironmentRef, Arc<listing::Rows>>,
     /// All ids that differ between an old and a new document.
     changes: Table<changes::Key, Arc<ChangedIds>>,
     explanations: Table<(changes::Key, Id), Arc<changes::Explanation>>,
@@ -141,19 +142,20 @@ impl Objects {
 
     /// The index of a document. Concurrent requests make it once.
     pub async fn index(&self, document: &Document) -> Result<Arc<Index>, Error> {
-        self.index_with((document.format, document.digest), async { Ok(document.clone()) }).await
+        self.index_with((document.format, document.digest), None, async { Ok(document.clone()) }).await
     }
 
-    /// Like [`Self::index`]. `load` runs only when it is the turn of a missing index.
+    /// Like [`Self::index`]. `load` runs only when it is the turn of a missing index, and `similar` only saves time.
     pub async fn index_with<E: From<Error>>(
         &self,
         key: (Format, Digest),
+        similar: Option<Arc<Index>>,
         load: impl Future<Output = Result<Document, E>>,
     ) -> Result<Arc<Index>, E> {
         let make = async {
             let turn = self.turn().await?;
             let (objects, document) = (self.clone(), load.await?);
-            Ok::<_, E>(run(turn, move || objects.make_index(&document)).await??)
+            Ok::<_, E>(run(turn, move || objects.make_index(&document, similar.as_deref())).await??)
         };
         Ok(self.0.indexes.get_or_make(&key, make).await?.map_err(Error::from)?)
     }
@@ -166,12 +168,13 @@ impl Objects {
     pub(crate) fn index_now(&self, document: &Document) -> Result<Arc<Index>, Error> {
         Ok(self
             .cached_index((document.format, document.digest))
-            .map_or_else(|| self.make_index(document), Ok)??)
+            .map_or_else(|| self.make_index(document, None), Ok)??)
     }
 
     /// Makes and keeps an index on this thread, so the work is not lost if the request has ended meanwhile.
-    pub fn make_index(&self, document: &Document) -> Result<Indexed, Error> {
-        let index = self.index_plain(document.format, document.open().map_err(cache::Error::from)?, None);
+    fn make_index(&self, document: &Document, similar: Option<&Index>) -> Result<Indexed, Error> {
+        let similar = similar.filter(|similar| similar.format() == document.format);
+        let index = self.index_plain(document.format, document.open().map_err(cache::Error::from)?, similar);
         self.keep_index(document, index.clone());
         Ok(index)
     }

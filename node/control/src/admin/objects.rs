@@ -58,8 +58,17 @@ pub(super) async fn list_references(
 }
 
 pub(super) async fn index(caller: &Caller, release: &Release) -> Result<Arc<Index>, Status> {
+    index_like(caller, release, None).await
+}
+
+/// `similar` only saves time.
+pub(super) async fn index_like(
+    caller: &Caller,
+    release: &Release,
+    similar: Option<Arc<Index>>,
+) -> Result<Arc<Index>, Status> {
     let objects = &caller.access().objects;
-    objects.index_with((release.format, release.digest), stored_document(caller, release)).await
+    objects.index_with((release.format, release.digest), similar, stored_document(caller, release)).await
 }
 
 pub(super) async fn stored_document(caller: &Caller, release: &Release) -> Result<Document, Status> {

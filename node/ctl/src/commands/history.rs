@@ -64,7 +64,7 @@ pub(crate) async fn diff(
     to: u64,
     output: Output,
 ) -> Result<(), Exit> {
-    let (from, to) = (release(client, environment, from).await?, release(client, environment, to).await?);
+    let (from, to) = tokio::try_join!(release(client, environment, from), release(client, environment, to))?;
     let diff = Diff::between(environment, &from, &to);
     if let Some(note) = diff.note() {
         output.note(note);

@@ -159,7 +159,7 @@ impl UsageKeeper {
                     document.ok_or_else(|| Status::unavailable("the document cannot be read: try again"))?;
                 Ok::<_, Status>(Document { format: release.format, ..document })
             };
-            indexes.push(self.objects.index_with((release.format, release.digest), load).await?);
+            indexes.push(self.objects.index_with((release.format, release.digest), None, load).await?);
         }
         let ids = indexes.iter().flat_map(|index| index.objects()).map(|object| &*object.id);
         let ids = ids.filter(|id| Subject::parse(id) == Some(Subject::Object(id)));

@@ -15,7 +15,7 @@ use meridian_serve::objects::changes::Explanation;
 use tonic::Status;
 
 use crate::admin::caller::Caller;
-use crate::admin::objects::index;
+use crate::admin::objects::index_like;
 use crate::status;
 
 /// The changes of one release.
@@ -25,6 +25,8 @@ pub(super) struct Changes<'a> {
     /// The release that it has replaced. `None` for a first release, or if that one is gone.
     pub(super) old: Option<&'a Release>,
     is_old_gone: bool,
+    /// The newest release of the environment, whose index is usually at hand.
+    head: Option<&'a Release>,
 }
 
 impl<'a> Changes<'a> {
@@ -37,7 +39,8 @@ impl<'a> Changes<'a> {
         let old = directory.replaced_by(at, release).map(Arc::as_ref);
         let floor = || directory.environment(at).map_or(0, |environment| environment.version_floor);
         let is_old_gone = old.is_none() && release.version != 1 && release.version != floor();
-        Self { caller, release, old, is_old_gone }
+        let head = directory.release(at, directory.head(at)).map(Arc::as_ref);
+        Self { caller, release, old, is_old_gone, head }
     }
 
     /// All changed ids, if the node has them without reading a document.
@@ -116,22 +119,25 @@ impl<'a> Changes<'a> {
         if self.is_old_gone {
             return Ok(None);
         }
-        let old = async {
-            match self.old {
-                Some(old) => index_if_any(self.caller, old).await,
-                None => Ok(Some(Arc::new(formats::empty_index(self.release.format)))),
-            }
+        let objects = &self.caller.access().objects;
+        let head = self.head.and_then(|head| objects.cached_index((head.format, head.digest))?.ok());
+        let Some(new) = index_if_any(self.caller, self.release, head).await? else { return Ok(None) };
+        let old = match self.old {
+            Some(old) => index_if_any(self.caller, old, Some(new.clone())).await?,
+            None => Some(Arc::new(formats::empty_index(self.release.format))),
         };
-        // Boxed, so that it does not enlarge the future of each request.
-        let both = Box::pin(futures::future::try_join(old, index_if_any(self.caller, self.release)));
-        let (old, new) = both.await?;
-        Ok(old.zip(new).map(<[_; 2]>::from))
+        Ok(old.map(|old| [old, new]))
     }
 }
 
 /// `None` for a document with too many objects.
-pub(super) async fn index_if_any(caller: &Caller, release: &Release) -> Result<Option<Arc<Index>>, Status> {
-    match index(caller, release).await {
+pub(super) async fn index_if_any(
+    caller: &Caller,
+    release: &Release,
+    similar: Option<Arc<Index>>,
+) -> Result<Option<Arc<Index>>, Status> {
+    // Boxed, so that it does not enlarge the future of each request.
+    match Box::pin(index_like(caller, release, similar)).await {
         Err(refused) if status::details(&refused).reason == meridian_proto::reason::TOO_MANY_OBJECTS => {
             Ok(None)
         }

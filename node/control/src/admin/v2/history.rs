@@ -119,7 +119,7 @@ pub(super) async fn history(caller: &Caller, request: HistoryRequest) -> Result<
 }
 
 async fn resolve(caller: &Caller, newest: &Release, name: String) -> Result<Subject, Status> {
-    let Some(index) = index_if_any(caller, newest).await? else { return Ok(Subject::Name(name)) };
+    let Some(index) = index_if_any(caller, newest, None).await? else { return Ok(Subject::Name(name)) };
     match rules::find(&index, &name) {
         Ok(id) if let Some(owner) = index.owner(&id) => Ok(Subject::Nested { id, owner }),
         Ok(id) => Ok(Subject::Id(id.to_string())),

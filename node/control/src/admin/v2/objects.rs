@@ -120,7 +120,7 @@ async fn describe_release(
     let time = if request.search.is_empty() { COMPARING_TIME } else { COMPARING_TIME_OF_SEARCH };
     let (mut response, last) = if request.id.is_empty() {
         objects.count(Query::List, Source::Made);
-        let rows = objects.rows(&release, index.clone()).await?;
+        let rows = objects.rows(at, &release, index.clone()).await?;
         let has = |id: &str| id != REST && index.get(id).is_some();
         let last = last_changes(caller, directory, at, &release, has, index.objects().len(), time).await?;
         let page = move || listing::page(&request, &index, &rows, &last.by_id).map(|page| (page, last));

@@ -2,10 +2,14 @@
 //! not fit into 64 bits. The order of keys counts only in plain JSON, whose readers may take the first match.
 //! A text is compared line by line, as it is.
 
+use std::borrow::Cow;
 use std::collections::BTreeMap;
 use std::io::{self, Write};
+use std::panic::resume_unwind;
+use std::thread;
 use std::time::Duration;
 
+use serde::Deserialize;
 use serde::ser::{Error as _, Serialize, Serializer};
 use serde_json::value::RawValue;
 
@@ -35,9 +39,14 @@ pub(crate) fn unified(format: Option<DocumentFormat>, from: (&str, &[u8]), to: (
             formatted(document, sorts)
         }
     };
+    let (old, new) = thread::scope(|scope| {
+        let old = scope.spawn(|| lines(from.1));
+        let new = lines(to.1);
+        (old.join().unwrap_or_else(|panic| resume_unwind(panic)), new)
+    });
     similar::TextDiff::configure()
         .timeout(DIFF_TIMEOUT)
-        .diff_lines(lines(from.1), lines(to.1))
+        .diff_lines(old, new)
         .unified_diff()
         .header(from.0, to.0)
         .to_string()
@@ -95,6 +104,10 @@ struct Formatted<'a> {
     sorts: bool,
 }
 
+/// Borrows from the document unless it has escapes.
+#[derive(Deserialize, PartialEq, Eq, PartialOrd, Ord)]
+struct Key<'a>(#[serde(borrow)] Cow<'a, str>);
+
 impl Serialize for Formatted<'_> {
     fn serialize<S: Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
         let text = self.value.get();
@@ -102,20 +115,22 @@ impl Serialize for Formatted<'_> {
         match text.as_bytes().first() {
             _ if self.depth > MAX_DEPTH => Err(S::Error::custom("too deep")),
             Some(b'{') => {
-                let members: BTreeMap<String, &RawValue> =
+                let members: BTreeMap<Key<'_>, &RawValue> =
                     serde_json::from_str(text).map_err(S::Error::custom)?;
                 let mut members = Vec::from_iter(members);
                 if !self.sorts {
                     // Each value is a slice of the text.
                     members.sort_by_key(|(_, value)| value.get().as_ptr());
                 }
-                to.collect_map(members.into_iter().map(|(key, value)| (key, inner(value))))
+                to.collect_map(members.into_iter().map(|(key, value)| (key.0, inner(value))))
             }
             Some(b'[') => {
                 let items: Vec<&RawValue> = serde_json::from_str(text).map_err(S::Error::custom)?;
                 to.collect_seq(items.into_iter().map(inner))
             }
-            Some(b'"') => serde_json::from_str::<String>(text).map_err(S::Error::custom)?.serialize(to),
+            Some(b'"') if text.contains('\\') => {
+                serde_json::from_str::<String>(text).map_err(S::Error::custom)?.serialize(to)
+            }
             _ => self.value.serialize(to),
         }
     }

@@ -52,8 +52,8 @@ class Etcd:
 
 
 @contextmanager
-def etcd(program: str) -> Iterator[Etcd]:
-    """Three durable members with default settings."""
+def etcd(program: str, *settings: str) -> Iterator[Etcd]:
+    """Three durable members, with default settings except these options."""
     cluster, peers = Etcd([], [reserve_address() for _ in range(3)]), [f"http://{reserve_address()}" for _ in range(3)]
     members = ",".join(f"n{index}={peer}" for index, peer in enumerate(peers))
     with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory, ExitStack() as stack:
@@ -61,7 +61,7 @@ def etcd(program: str) -> Iterator[Etcd]:
             options = [f"--name=n{index}", f"--data-dir={directory}/n{index}", f"--initial-cluster={members}"]
             options += [f"--{kind}-client-urls=http://{cluster.addresses[index]}" for kind in ("listen", "advertise")]
             options += [f"--{kind}-peer-urls={peer}" for kind in ("listen", "initial-advertise")]
-            command = [program, *options, "--logger=zap", "--log-level=error"]
+            command = [program, *options, *settings, "--logger=zap", "--log-level=error"]
             cluster.processes.append(stack.enter_context(started(command)).process)
         until(cluster.leader, "a leader of etcd", 30)
         yield cluster

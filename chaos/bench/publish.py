@@ -21,7 +21,7 @@ from pathlib import Path
 
 import peers
 from harness import REGIONS, TOKEN, Process, fetch
-from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, key, report, spawn, unserved
+from nodes import HIGH_LIMITS, Node, cluster, cpu_seconds, create, document, key, report, spawn, unserved
 from polls import GZIP, edited, project
 from results import Figures, Results, in_turns, main, ratios
 from sizing import Clients, statsig_stream
@@ -66,7 +66,9 @@ def clusters(args: argparse.Namespace, flags: str = "") -> Iterator[tuple[Node, 
     """Yields a node of the measured cluster, and all contenders. `flags` is the Statsig document of the project `flags`."""
 
     def contender(node: Node) -> Contender:
-        node.create(NAMES, keys=0)
+        # Without `apply`, because each publish to an environment that git owns is pinned as an edit by hand.
+        for name in NAMES:
+            create(node, name, "json", document(1_000))
         if flags:
             create(node, "flags", "statsig", flags)
         nodes = node.cluster.nodes

@@ -4,6 +4,7 @@ use clap::Parser;
 
 mod bare;
 mod etcd;
+mod failover;
 mod polls;
 mod streams;
 mod writes;
@@ -14,6 +15,7 @@ enum Command {
     Repeat(polls::Args),
     Follow(streams::Args),
     Write(writes::Args),
+    Failover(failover::Args),
 }
 
 #[tokio::main]
@@ -23,5 +25,6 @@ async fn main() -> anyhow::Result<()> {
         Command::Repeat(args) => polls::run(args).await,
         Command::Follow(args) => streams::run(args).await,
         Command::Write(args) => writes::run(args).await,
+        Command::Failover(args) => failover::run(args).await,
     }
 }

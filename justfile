@@ -352,13 +352,18 @@ sim-mutants *ARGS: (simulate "mutants" ARGS)
 bench *ARGS:
     for script in polls evaluation faults hung streams; do just measure "$script"; done
     just measure serving --plots docs/benchmarks {{ARGS}}
-    for script in publish large distance history year sizing instructions uptime environments; do just measure "$script"; done
+    for script in publish failover everyday large distance history year sizing instructions uptime environments; do just measure "$script"; done
 
 # Run one script of `bench`, such as `streams`.
 [group("measure")]
 measure SCRIPT *ARGS: build-dist
     chaos/bench/install.sh {{SCRIPT}}
     PATH=$PATH:$PWD/target/peers/bin chaos/bench/loopback.sh python3 chaos/bench/{{SCRIPT}}.py target/dist/meridian {{ARGS}}
+
+# Build target/pgo/meridian with profile-guided optimisation, as a release for Linux does. Needs rustup.
+[group("measure")]
+pgo:
+    node/packaging/pgo.sh
 
 # Measure an agent with flagd's provider behind it: failover, a start from disk, added time, memory. Needs PyPI.
 [group("measure"), private]

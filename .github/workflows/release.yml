@@ -36,8 +36,9 @@ jobs:
       # The build asks git for the commit, and git refuses a checkout of another user.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - run: cargo install cargo-deb --version 3.8.0 --locked
-      - run: node/packaging/archive.sh
-      - run: node/packaging/deb.sh
+      - run: node/packaging/pgo.sh
+      - run: node/packaging/archive.sh target/pgo/meridian
+      - run: node/packaging/deb.sh target/pgo/meridian
       - run: cp target/packaging/meridian.deb "target/packaging/meridian_${GITHUB_REF_NAME#v}_$(dpkg --print-architecture).deb"
       - uses: actions/upload-artifact@v7
         with:
@@ -93,7 +94,7 @@ jobs:
       # The image travels as a file, because the registry must get nothing before every job has passed.
       - run: |
           architecture=$(dpkg --print-architecture)
-          docker build --file node/packaging/Dockerfile --tag "meridian:$architecture" .
+          docker build --file node/packaging/Dockerfile --build-arg BUILD=pgo --tag "meridian:$architecture" .
           docker run --rm "meridian:$architecture" --version
           docker save --output "$architecture.tar" "meridian:$architecture"
       - uses: actions/upload-artifact@v7

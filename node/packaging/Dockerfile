@@ -4,9 +4,11 @@
 FROM rust:1.95-bookworm AS build
 WORKDIR /src
 COPY . .
+# Releases set this to `pgo`, which takes twice as long: see pgo.sh.
+ARG BUILD=dist
 RUN --mount=type=cache,target=/usr/local/cargo/registry --mount=type=cache,target=/src/target \
-    cargo build --profile dist --locked --package meridian \
-    && install -D target/dist/meridian /image/usr/bin/meridian \
+    if [ "$BUILD" = pgo ]; then node/packaging/pgo.sh; else cargo build --profile dist --locked --package meridian; fi \
+    && install -D "target/$BUILD/meridian" /image/usr/bin/meridian \
     && install --directory --owner=65532 --group=65532 --mode=700 /image/var/lib/meridian /image/etc/meridian
 
 # Writes meridian.deb into the current directory: docker build --file node/packaging/Dockerfile --target package --output . .

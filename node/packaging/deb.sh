@@ -1,10 +1,17 @@
 #!/usr/bin/env bash
 # Makes the Debian package of the fully optimised programs, with the manual and the completions that `meridian` writes itself.
 # Prints where it is. Needs cargo-deb.
+# Usage: deb.sh [PROGRAM], where PROGRAM is a finished `meridian`, such as that of pgo.sh.
 set -euo pipefail
+finished=${1:+$(realpath "$1")}
 cd "$(dirname "$0")/../.."
 
-cargo build --profile dist --locked --package meridian --package meridian-chaos
+if [ -n "$finished" ]; then
+    cargo build --profile dist --locked --package meridian-chaos
+    install "$finished" target/dist/meridian
+else
+    cargo build --profile dist --locked --package meridian --package meridian-chaos
+fi
 binary=target/dist/meridian
 made=target/packaging
 rm -rf "$made/man" "$made/completions"

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Runs the shell steps of .github/workflows/release.yml, or of the named jobs, for the workspace's version. It publishes nothing.
-# Stand-ins take the place of `cargo build`, Docker and GitHub. The job for macOS does not run.
+# Stand-ins take the place of `cargo build`, pgo.sh, Docker and GitHub. The job for macOS does not run.
 # Usage: release.sh path/to/meridian [JOB…], with meridian-chaos in the same directory. Needs root, crates.io and a Debian mirror.
 # shellcheck source=node/packaging/proof/images.sh
 source "$(dirname "$0")/images.sh"
@@ -9,6 +9,7 @@ require cargo
 install_debian_packages dpkg-dev jq python3-yaml sudo
 make_base_images
 check_out "$work/checkout"
+install "$here/stand-ins/pgo.sh" "$work/checkout/node/packaging"
 # cargo-deb reads the manifests of all dependencies, and has no network.
 cargo fetch --quiet --locked --manifest-path "$work/checkout/Cargo.toml"
 for program in cargo docker gh; do install -D "$here/stand-ins/$program.sh" "$work/bin/$program"; done

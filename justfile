@@ -4,6 +4,9 @@ set shell := ["bash", "-euo", "pipefail", "-c"]
 
 # The program that a test takes by default: the optimised one if it exists, else that of `just dev` and `cargo test`.
 built := if path_exists("target/release/meridian") == "true" { "target/release/meridian" } else { "target/debug/meridian" }
+# The program that `just measure` runs. After `just pgo`, `just measured=target/pgo/meridian measure polls` takes that of a release.
+measured := "target/dist/meridian"
+
 # The build that scenarios and the soak run. `just profile=dist one-way` takes the released one, as the proof does.
 profile := "release"
 programs := "target" / profile
@@ -358,12 +361,13 @@ bench *ARGS:
 [group("measure")]
 measure SCRIPT *ARGS: build-dist
     chaos/bench/install.sh {{SCRIPT}}
-    PATH=$PATH:$PWD/target/peers/bin chaos/bench/loopback.sh python3 chaos/bench/{{SCRIPT}}.py target/dist/meridian {{ARGS}}
+    PATH=$PATH:$PWD/target/peers/bin chaos/bench/loopback.sh python3 chaos/bench/{{SCRIPT}}.py {{measured}} {{ARGS}}
 
 # Build target/pgo/meridian with profile-guided optimisation, as a release for Linux does. Needs rustup.
 [group("measure")]
-pgo:
+pgo: build-dist
     node/packaging/pgo.sh
+    cp target/dist/meridian-baseline target/pgo
 
 # Measure an agent with flagd's provider behind it: failover, a start from disk, added time, memory. Needs PyPI.
 [group("measure"), private]

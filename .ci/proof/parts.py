@@ -56,6 +56,8 @@ WEEKLY = {
     "bench-hung": "measure hung",
     "bench-streams": "measure streams",
     "bench-publish": "measure publish",
+    "bench-leader-loss": "measure failover",
+    "bench-everyday": "measure everyday",
     "bench-large": "measure large",
     "bench-distance": "measure distance",
     "bench-history": "measure history",

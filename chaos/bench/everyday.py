@@ -66,7 +66,12 @@ def flagd(flags: dict[str, Rules]) -> object:
         split = {"fractional": [["on", it.share], ["off", 100 - it.share]]}
         is_staff = {"and": [{"ends_with": [{"var": "email"}, it.domain]}, {"in": [{"var": "country"}, it.countries]}]}
         branches = [is_staff, "on", split]
-        return {"state": "ENABLED", "variants": {"on": True, "off": False}, "defaultVariant": "off", "targeting": {"if": branches}}
+        return {
+            "state": "ENABLED",
+            "variants": {"on": True, "off": False},
+            "defaultVariant": "off",
+            "targeting": {"if": branches},
+        }
 
     return {"flags": {name: flag(it) for name, it in flags.items()}}
 
@@ -195,7 +200,11 @@ class Work:
 
 # Whole documents come first, because a file must not undo the edits that follow.
 WORK = [
-    Work("publish --validate-only", Team.edit_file, lambda it: it.run("publish", it.file, "--format", it.format_name, "--validate-only")),
+    Work(
+        "publish --validate-only",
+        Team.edit_file,
+        lambda it: it.run("publish", it.file, "--format", it.format_name, "--validate-only"),
+    ),
     Work("publish", Team.edit_file, lambda it: it.run("publish", it.file, "--format", it.format_name)),
     Work("flag ramp", Team.pick, Team.ramp),
     Work("flag list", Team.change, lambda it: it.run("flag list"), 0.5),
@@ -244,14 +253,18 @@ def measure(format_name: str, args: argparse.Namespace, results: Results) -> Non
         nodes = {name: stack.enter_context(cluster(binary, HIGH_LIMITS)) for name, binary in binaries.items()}
         file = Path(stack.enter_context(tempfile.TemporaryDirectory()), "flags.json")
         for count in args.flags:
-            teams = {name: Team(node, f"flags-{count}", format_name, generated(count, args.seed), file) for name, node in nodes.items()}
+            teams = {
+                name: Team(node, f"flags-{count}", format_name, generated(count, args.seed), file) for name, node in nodes.items()
+            }
             for work in chosen:
                 able = {name: team for name, team in teams.items() if name == "Meridian" or work.at_most is not None}
                 seen = in_turns(args.rounds, {name: partial(timed, work, team) for name, team in able.items()})
                 results.row(f"{format_name}, {count:,} flags: {work.title}", seen["Meridian", "ms"], "ms")
                 if work.at_most is not None and args.previous:
                     beside = ratios(seen["Meridian", "ms"], seen["previous", "ms"])
-                    results.row("  beside the previous program", beside, "x", at_most=work.at_most if count >= 5_000 else math.inf)
+                    results.row(
+                        "  beside the previous program", beside, "x", at_most=work.at_most if count >= 5_000 else math.inf
+                    )
 
 
 if __name__ == "__main__":

@@ -6,12 +6,24 @@ The compiler optimises for size what this does not run. The sizes, seeds and loa
 import argparse
 import tempfile
 import time
+from collections.abc import Callable
 from functools import partial
 from pathlib import Path
 
 from everyday import FORMATS, WORK, Team, generated
 from nodes import NO_SHEDDING, Node, cluster, create, document, key, report
-from sizing import Clients, EventStream, GrpcStream, Poller, bearer, config_path, statsig_stream, unchanged_specs_path, watcher
+from sizing import (
+    Client,
+    Clients,
+    EventStream,
+    GrpcStream,
+    Poller,
+    bearer,
+    config_path,
+    statsig_stream,
+    unchanged_specs_path,
+    watcher,
+)
 
 FLAGS = 1_300
 SEED = 20
@@ -37,7 +49,7 @@ def serve(node: Node) -> None:
 def work_on_flags(node: Node, file: Path) -> None:
     """Each change also reaches the streams of the SDKs. The projects are named after their formats."""
     teams = [Team(node, name, name, generated(FLAGS, SEED), file) for name in FORMATS]
-    streams = [
+    streams: list[Callable[[], Client]] = [
         partial(statsig_stream, node, "statsig", GRPC_GZIP),
         partial(GrpcStream, node, "/flagd.sync.v1.FlagSyncService/SyncFlags", b"", bearer("flagd") | GRPC_GZIP),
         partial(EventStream, node, "/api/client/streaming", {"authorization": key("unleash")}),

@@ -115,7 +115,7 @@ fn patch_needs_one_base_before_it() {
 fn document_damaged_after_verification_is_an_error() {
     let temp = tempfile::tempdir().unwrap();
     let file = write(&open(&temp), &small());
-    let extent = file.content.documents.iter().find(|extent| extent.length > 0).unwrap();
+    let extent = file.content.documents.all().iter().find(|extent| extent.length > 0).unwrap();
     let mut bytes = golden();
     bytes[extent.offset as usize] ^= 1;
     fs::write(file.path(), bytes).unwrap();

@@ -253,7 +253,7 @@ mod tests {
         let named = |make: &dyn Fn(usize, Part) -> Value| -> Map<_, _> {
             parts.iter().map(|(own, part)| (format!("n{own}"), make(*own, *part))).collect()
         };
-        let listed = |make: &dyn Fn(usize, Part) -> Value| Vec::from_iter(named(make).into_values());
+        let listed = |make: &dyn Fn(usize, Part) -> Value| named(make).into_values().collect::<Vec<_>>();
         match format.as_str() {
             "statsig" => json!({
                 "feature_gates": named(&|own, Part { form, .. }| json!({
@@ -301,7 +301,7 @@ mod tests {
                     let index = formats::index(format, text.clone().into()).unwrap();
                     let rows = Rows::new((format, Digest::of(text.as_bytes())), &index, earlier.as_ref());
                     let fresh = Rows::new(rows.document, &index, None);
-                    prop_assert_eq!(Vec::from_iter(rows.iter()), Vec::from_iter(fresh.iter()), "{}", text);
+                    prop_assert_eq!(rows.iter().collect::<Vec<_>>(), fresh.iter().collect::<Vec<_>>(), "{}", text);
                     earlier = Some(rows);
                 }
             }

@@ -143,7 +143,7 @@ fn page_sees_what_a_rollout_carries_and_withdraws_a_queued_change() {
     for _ in 0..2 {
         port.post(&queue, &withdraw.to_string(), 200);
     }
-    port.get(&preview, 404);
+    assert_eq!(port.get(&preview, 409)["reason"], "queue-dropped");
 }
 
 #[test]

@@ -81,6 +81,9 @@ impl Change {
                 Err(ObjectError::UnknownFlag { choices: choices(&name, newest), name })
             }
             (Err(ObjectError::Unknown(_)), Self::Delete, Some(newest)) => rules::find(newest, name),
+            (Err(ObjectError::Unknown(_)), Self::AsIn(then), Some(newest)) => {
+                rules::find(newest, name).or_else(|_| rules::find(then, name))
+            }
             (resolved, ..) => resolved,
         }
     }

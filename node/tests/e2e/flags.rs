@@ -92,6 +92,19 @@ fn list_says_who_gets_what_and_who_changed_it_last() {
 }
 
 #[test]
+fn segment_is_read_and_restored_by_its_own_name() {
+    for format in ["flagd", "statsig", "unleash"] {
+        let live = Place::new(&format!("segment-name-{format}/live"));
+        live.run(&format!("segment create ENV staff --when team=core --format {format}"));
+        live.run("flag create ENV checkout --segment staff");
+        live.run("flag delete ENV checkout staff --accept emptied");
+        live.run("flag rollback ENV staff checkout --to 2");
+        assert!(live.run("flag get ENV staff").contains("staff"), "{format}");
+        assert!(live.run("flag refs ENV staff").contains("checkout"), "{format}");
+    }
+}
+
+#[test]
 fn flag_is_created_tried_and_copied_in_each_format() {
     for format in ["flagd", "statsig", "unleash"] {
         let [staging, live] = ["staging", "live"].map(|name| Place::new(&format!("flags-{format}/{name}")));

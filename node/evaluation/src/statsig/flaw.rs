@@ -19,7 +19,7 @@ pub(super) enum Flaw {
     Operator(String),
     #[error("the condition {0} does not exist")]
     MissingCondition(String),
-    #[error("a pattern is too costly, or has syntax that nodes do not read, such as a look-around")]
+    #[error("a pattern is invalid, too costly, or has syntax that nodes do not read, such as a look-around")]
     Pattern,
     #[error("a bandit decides, and nodes do not evaluate bandits")]
     Bandit,

@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 
 use meridian_flags::objects::{self, Connection, Id, Index, Object, ObjectError, Reference, Type};
+use meridian_flags::rules;
 use meridian_model::Shown;
 use meridian_proto::admin::{
     self, GetObjectsRequest, GetObjectsResponse, ListObjectsRequest, ListObjectsResponse,
@@ -80,7 +81,7 @@ impl Question for GetObjectsRequest {
         page(self.ids.len())?;
         let mut remaining_bytes = MAX_ANSWER_BYTES;
         let objects = self.ids.iter().map(|name| {
-            let id = resolve(name, mentions, |id| index.get(id).is_some())?;
+            let id = find(index, name, mentions)?;
             let object = index.get(&id).expect("the id was resolved in this index");
             let text = index.text(object).into();
             // Only the resolved id has the label that tells namesakes apart.
@@ -98,7 +99,7 @@ impl Question for ListReferencesRequest {
         let connection = one_of("connection", &self.connection, &Connection::ALL, Connection::as_str)?;
         let takes =
             |reference: &Reference| connection.is_none_or(|connection| connection == reference.connection);
-        let id = match resolve(&self.id, mentions, |id| index.get(id).is_some()) {
+        let id = match find(index, &self.id, mentions) {
             // Targets, lists and missing objects exist only as the ends of references.
             Err(ObjectError::Unknown(_)) => {
                 resolve(&self.id, mentions, |id| index.references_to(id).next().is_some())
@@ -118,6 +119,14 @@ impl Question for ListReferencesRequest {
         let (to_it, from_it) = (listed(to_it, &mut remaining_bytes)?, listed(from_it, &mut remaining_bytes)?);
         Ok(ListReferencesResponse { release: None, to_it, from_it, id: id.to_string() })
     }
+}
+
+/// A segment's own name mentions all ids, because any other segment could take that name.
+fn find(index: &Index, name: &str, mentions: &mut Vec<Id>) -> Result<Id, ObjectError> {
+    resolve(name, mentions, |id| index.get(id).is_some()).or_else(|_| {
+        mentions.extend(Type::NAMED.map(|of_type| of_type.id("*")));
+        rules::find(index, name)
+    })
 }
 
 /// A bare name mentions each id that it could stand for, because another object would make it ambiguous.

@@ -1,7 +1,8 @@
 //! Finds the undo of what a running rollout carries. In the queue it would wait until all regions have the mistake.
 
+use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
-use meridian_flags::objects::{differs_in_value, resolve};
+use meridian_flags::objects::differs_in_value;
 use meridian_model::Shown;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::Rollout;
@@ -30,8 +31,8 @@ pub(super) async fn refuse_restore(
         let names: Vec<_> = restores.map(|named| named.name.clone()).collect();
         let find = move || {
             let [settled, newest] = &served[..] else { return Ok(None) };
-            let exists = |id: &str| newest.get(id).or(restored.get(id)).is_some();
-            let mut ids = names.iter().filter_map(|name| resolve(name, exists).ok());
+            let change = Change::AsIn(restored.clone());
+            let mut ids = names.iter().filter_map(|name| change.resolve(name, &[newest]).ok());
             Ok(ids
                 .find(|id| differs_in_value(settled, newest, id) && differs_in_value(&restored, newest, id)))
         };

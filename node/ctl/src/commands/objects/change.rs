@@ -213,7 +213,7 @@ pub(super) fn with_hint(
     if let Error::Refused { message, findings, .. } = &mut error
         && findings.first().is_some_and(|finding| finding.rule == rule::OBJECTS_RULES)
     {
-        "the flag is refused".clone_into(message);
+        "the rules are refused".clone_into(message);
         return CommandError::from(error).hint("");
     }
     let (Error::Refused { reason, message, .. } | Error::NotFound { reason, message }) = &mut error else {

@@ -107,8 +107,8 @@ def serving(args: argparse.Namespace, document_format: str, documents: dict[str,
         node.run("project", "create", "shop")
         for environment, document in documents.items():
             node.run("env", "create", f"shop/{environment}")
-            for headers, options in zip(tokens(environment), ([], ["--public"]), strict=True):
-                node.run("key", "create", f"shop/{environment}", *options, "--import", "-", stdin=headers["authorization"])
+            for headers, kind in zip(tokens(environment), ("--server", "--public"), strict=True):
+                node.run("key", "create", f"shop/{environment}", kind, "--import", "-", stdin=headers["authorization"])
             node.publish(f"shop/{environment}", document, document_format)
         yield node
 

@@ -209,7 +209,11 @@ fn no_edit_disappears_without_an_override() {
         let mut site = Site::new(if uses_git { "git" } else { "files" }, format);
         let mut files = vec![site.at.served(); 2];
         let mut edits = BTreeMap::new();
-        for _ in 0..24 {
+        for step in 0..500 {
+            // A short run can lack an outcome by chance, so it goes on until all three have occurred.
+            if step >= 24 && outcomes.len() >= 3 {
+                break;
+            }
             let file = site.random.usize(..files.len());
             match site.random.usize(..10) {
                 0..4 => {

@@ -156,6 +156,12 @@ pub(crate) fn dormant_audience(index: &Index, id: &str, values: Values) -> Optio
     audience_of(index, Flag { state: State::Active, ..flag }, values)
 }
 
+/// Whom the rules of a flag reach once it is on. `None` for a flag that is on.
+pub(crate) fn dormant_reach(index: &Index, id: &str) -> Option<Reach> {
+    let flag = stored(index, id).filter(|flag| flag.state != State::Active)?;
+    Words::short(index, dialect(index.format()).rules?, &Flag { state: State::Active, ..flag }).summary().1
+}
+
 fn audience_of(index: &Index, mut flag: Flag, values: Values) -> Option<String> {
     if values == Values::Shown {
         return Some(Words::short(index, dialect(index.format()).rules?, &flag).summary().0);
@@ -192,7 +198,7 @@ pub(crate) fn as_new(index: &Index, mut flag: Flag) -> Result<Flag, Refused> {
         return Ok(flag);
     }
     if !grammar.abilities.names_variants && flag.variants.iter().any(|variant| !flag.uses(&variant.name)) {
-        let text = "this format stores only the values that users get: give each a rule, or leave it out";
+        let text = "this format stores only the values that users get: give each a rule, as with --share or --when, or leave it out";
         return Err(Refused::at("variants", text.to_owned()));
     }
     if flag.safe_value.as_deref().is_none_or(|json| json.trim().is_empty()) {

@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{ManualCluster, Team};
+use super::support::{Fixture, ManualCluster, Team};
 
 const KILL: &str = "flag disable ENV cart --now --reason INC-812";
 const NO_PINS: [&str; 0] = [];
@@ -37,6 +37,26 @@ fn own_old_file_is_refused_until_it_names_the_version() {
     assert!(team.ann.run("get ENV").stderr.contains(&format!("--expect-version {version}\n")));
     team.ann.publish(13, 1, &format!("--expect-version {version}")).says(&["pin/ended", "entry/cart"]);
     assert_eq!(team.cart_and_price(), (true, 13));
+}
+
+#[test]
+fn file_catches_up_with_a_disabled_flag_by_giving_it_to_nobody() {
+    let at = Fixture::empty("pins-nobody");
+    let publish = |state: &str, default: &str| {
+        let cart = json!({"state": state, "variants": {"on": true, "off": false}, "defaultVariant": default});
+        at.write("flags.json", json!({"flags": {"cart": cart}}));
+        at.run(&format!("publish ENV {} --format flagd", at.path("flags.json").display()))
+    };
+    publish("ENABLED", "on").ok();
+    at.run("flag disable ENV cart").ok();
+    publish("ENABLED", "on").fails(4, &["--over flag/cart"]);
+    publish("DISABLED", "off").fails(4, &["--over flag/cart"]);
+    publish("ENABLED", "off").ok();
+    at.run("pin list ENV").says(&["no pins"]);
+
+    // The file from before the disabling has not caught up, although it gives the flag to nobody.
+    at.run("flag disable ENV cart").ok();
+    publish("ENABLED", "off").fails(4, &["--over flag/cart"]);
 }
 
 #[test]

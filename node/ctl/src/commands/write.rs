@@ -111,7 +111,10 @@ pub(super) async fn send(client: &Client, request: WriteRequest) -> Result<Write
     } else if is_list {
         "copy the change into the file".to_owned()
     } else {
-        format!("copy the change from `meridian get {at}` into the file")
+        format!(
+            "if the file came from `get`, add the --expect-version that it printed; otherwise copy the change from \
+             `meridian get {at}` into the file"
+        )
     };
     let hint = if is_rollback { undo } else { format!("{fix}{keep}; {undo}") };
     Err(CommandError::from(error).hint(hint))

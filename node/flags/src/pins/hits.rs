@@ -13,6 +13,8 @@ use meridian_model::pin::{Cause, Field, Numbered, Pin, Pinned, Pinning, names};
 use super::below::Below;
 use super::{Step, planted};
 use crate::objects::{Id, Index, Object, ObjectValue, REST, SafeValue, changed_ids};
+use crate::rule_model::{Reach, State};
+use crate::rules;
 
 /// The objects whose switch a change of objects sets.
 #[derive(Clone, Debug, Default)]
@@ -97,6 +99,15 @@ impl Writer {
         let has_flag = |document: &Index| document.get(&id_in(document, pin)).is_some();
         match pin.cause {
             Cause::ByHand => self.effect_on_edit(pin, served.last().copied(), next),
+            // The pin must stay if the source is yet to catch up, or if kept edits may give the flag to users again.
+            Cause::Off
+                if matches!(self.origin, Origin::Publish | Origin::Apply)
+                    && !self.is_beside_source()
+                    && !self.keeps
+                    && is_made_off(served, next, pin) =>
+            {
+                Some(Effect::Adopted)
+            }
             _ if has_returned(next, pin) => {
                 // A document that could not be compared has brought the value back.
                 let is_obsolete = !served.is_empty() && served.iter().all(|it| has_returned(it, pin));
@@ -302,6 +313,16 @@ fn has_returned(document: &Index, pin: &Pin) -> bool {
         object.is_stopped || !pin.is_in_rules() && object.enabled == Some(false) && !gives_true()
     };
     !document.get(&pin.id).is_none_or(is_off)
+}
+
+/// Whether `next` takes a disabled flag from the users that it had. People do that in a file by its default or its percentage.
+fn is_made_off(served: &[&Index], next: &Index, pin: &Pin) -> bool {
+    let had_users =
+        |newest: &&Index| rules::dormant_reach(newest, &pin.id).is_some_and(|it| it != Reach::Nobody);
+    let is_for_nobody = |flag: rules::Brief| flag.state == State::Active && flag.reach == Some(Reach::Nobody);
+    pin.is_disabling()
+        && rules::brief(next, &pin.id).is_some_and(is_for_nobody)
+        && served.last().is_some_and(had_users)
 }
 
 /// Whether a disabled flag gives all users one value, and `next` would leave that to each application's default.

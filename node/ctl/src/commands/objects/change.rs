@@ -143,8 +143,14 @@ pub(super) async fn send(
     let change = ChangedObjects::new(&request, response);
     // Stops and resumes are meant to happen beside git.
     if is_owned_by_git && !change.is_stop && !is_resume && !change.changed.is_empty() {
+        let disables = objects.changes.iter().any(|it| it.change == Some(Change::Enabled(false)));
+        let how = if disables && change.changed.iter().any(|it| it.id.starts_with("flag/")) {
+            "; turn a boolean off there by its defaultVariant and targeting, because DISABLED gives each application its own default"
+        } else {
+            ""
+        };
         output.warn(&format!(
-            "git owns {at}, so make the same change in its file, or else the next `meridian apply` is refused"
+            "git owns {at}, so its file needs the same change, or else the next `meridian apply` is refused{how}"
         ));
     }
     if let Some(freshness) = change.freshness.as_ref().filter(|freshness| freshness.stale) {

@@ -119,6 +119,35 @@ fn making_things_safer_and_the_named_exceptions_need_nobody() {
 }
 
 #[test]
+fn reader_plans_what_an_exempt_pipeline_applies() {
+    let team = guarded("approve-plan");
+    let launched =
+        json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
+    team.at.write("ENV.flagd.json", json!({"flags": {"cart": launched}}));
+    team.at.run("pin remove ENV --all --reason imported").ok();
+    let reader = team.at.operator("approve-plan-pr --role reader --project approve-plan");
+    reader.run("plan DIR --check").says(&["cart: 50 % → everybody"]);
+    team.ann.run("apply DIR").fails(4, &["--skips-approval"]);
+    assert_eq!(team.who_has(), "50 %");
+    team.at
+        .operator("approve-plan-ci --role publisher --project approve-plan --skips-approval")
+        .run("apply DIR")
+        .ok();
+    assert_eq!(team.who_has(), "everybody");
+}
+
+#[test]
+fn only_an_admin_changes_a_list_for_a_reason() {
+    let team = guarded("approve-list");
+    team.at.write("ids.txt", "u-1\n");
+    let add = "list add ENV staff DIR/ids.txt";
+    team.at.run(add).fails(4, &["--reason TEXT"]);
+    team.ann.run(&format!("{add} --reason vip")).fails(4, &["needs a second person"]);
+    team.at.run(&format!("{add} --reason vip")).ok();
+    assert!(team.audit().contains("emergency override"));
+}
+
+#[test]
 fn other_change_of_the_flag_drops_a_request_and_says_so() {
     let team = guarded("approve-dropped");
     for (line, why) in

@@ -16,7 +16,7 @@ use meridian_model::{Document, Mutation, Role, Version};
 use meridian_replication::failpoint::planted;
 
 use super::attempt::{Attempt, Prepared};
-use super::{Author, Conflict, Kind, Pace, To, What, WriteError};
+use super::{Author, Conflict, Kind, Mode, Pace, To, What, WriteError};
 
 /// Records in the facts why the write needs no approval, or refuses it.
 pub(super) async fn clear(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Result<(), WriteError> {
@@ -24,7 +24,8 @@ pub(super) async fn clear(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Res
     let Some(mutation) = prepared.mutation.as_ref().filter(|it| !matches!(it, Mutation::Amend { .. })) else {
         return Ok(());
     };
-    if !attempt.directory.needs_approvals(at) {
+    // A reader plans what a pipeline applies with another token.
+    if !attempt.directory.needs_approvals(at) || attempt.write.options.mode == Mode::Plan {
         return Ok(());
     }
     let clearance = Box::pin(judge(attempt, mutation)).await?;

@@ -321,7 +321,9 @@ fn way_to_approval(kind: super::route::Kind) -> &'static str {
         Kind::Rollback => {
             "ask for one with `meridian flag rollback ENV FLAG --to N --queue`, or let an admin repeat this with --reason TEXT"
         }
-        Kind::List => "review the list in git, and send it with a token that has --skips-approval",
+        Kind::List => {
+            "review the list in git and send it with a token that has --skips-approval, or let an admin repeat this with --reason TEXT"
+        }
         Kind::Document | Kind::Reconciliation | Kind::Schemas => {
             "change single flags with --queue, or review the file in git and send it with a token that has --skips-approval"
         }

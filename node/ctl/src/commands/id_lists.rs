@@ -84,6 +84,8 @@ pub enum ListCommand {
         #[command(flatten)]
         removal: Removal,
         #[command(flatten)]
+        reason: Reason,
+        #[command(flatten)]
         retry: Retry,
     },
 }
@@ -107,6 +109,15 @@ pub struct Ids {
     /// A message for the audit log
     #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
+    #[command(flatten)]
+    pub reason: Reason,
+}
+
+#[derive(Clone, Debug, Args)]
+pub struct Reason {
+    /// Why an admin changes the list without an approval, which is recorded in the audit log
+    #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
+    pub reason: String,
 }
 
 #[derive(Clone, Debug, Args)]
@@ -118,17 +129,20 @@ pub struct Removal {
 
 pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -> Result<(), Exit> {
     match command {
-        ListCommand::Add { ids: Ids { list, file, message }, retry } => {
+        ListCommand::Add { ids: Ids { list, file, message, reason }, retry } => {
             let file = read(&file, output)?;
             let mut change = ListChange::default();
             change.added = file.ids.to_bytes();
-            output.show(&list.write(client, change, options(message, None), &retry).await?.of(file, output))
+            output.show(
+                &list.write(client, change, options(message, reason, None), &retry).await?.of(file, output),
+            )
         }
-        ListCommand::Remove { ids: Ids { list, file, message }, removal, retry } => {
+        ListCommand::Remove { ids: Ids { list, file, message, reason }, removal, retry } => {
             let file = read(&file, output)?;
             let mut change = ListChange::default();
             change.removed = file.ids.to_bytes();
-            let mut changed = list.write(client, change, options(message, Some(removal)), &retry).await?;
+            let mut changed =
+                list.write(client, change, options(message, reason, Some(removal)), &retry).await?;
             if changed.removed == 0 && file.first.is_some() {
                 let message =
                     "the list has none of these ids: check their spelling, and the name of the list";
@@ -136,20 +150,21 @@ pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -
             }
             output.show(&changed.of(file, output))
         }
-        ListCommand::Set { ids: Ids { list, file, message }, removal, pins } => {
+        ListCommand::Set { ids: Ids { list, file, message, reason }, removal, pins } => {
             let file = read(&file, output)?;
             let difference = Difference::of(client, list.name(), &file.ids).await?;
-            let mut options = options(message, Some(removal));
+            let mut options = options(message, reason, Some(removal));
             pins.add_to(&mut options, None);
             let response = write::send(client, difference.request(options)?).await?;
             output.show(&Changed::of_difference(&difference.summary, response).of(file, output))
         }
         ListCommand::Show { environment } => output.show(&show(client, environment).await?),
         ListCommand::Check { list, ids } => output.show(&check(client, list.name(), ids).await?),
-        ListCommand::Delete { list, removal, retry } => {
+        ListCommand::Delete { list, removal, reason, retry } => {
             let mut change = ListChange::default();
             change.delete = true;
-            let deleted = list.write(client, change, options(String::new(), Some(removal)), &retry).await?;
+            let deleted =
+                list.write(client, change, options(String::new(), reason, Some(removal)), &retry).await?;
             output.show(&Changed { is_deleted: true, ..deleted })
         }
     }
@@ -163,10 +178,11 @@ fn read(path: &str, output: Output) -> Result<IdFile, CommandError> {
     Ok(file)
 }
 
-fn options(message: String, removal: Option<Removal>) -> Options {
+fn options(message: String, Reason { reason }: Reason, removal: Option<Removal>) -> Options {
     let accepted = removal.and_then(|removal| removal.accept);
     let mut options = Options::default();
     options.message = message;
+    options.reason = reason;
     options.accept.extend(accepted.map(|_| Accept::Removal.as_str().to_owned()));
     options
 }

@@ -219,7 +219,7 @@ pub(super) async fn set_approvals(
         if !unknown.is_empty() {
             let text = format!(
                 "with approvals on, only an admin could stop these flags, because they have no known safe value: {}. Give each \
-                 one with `meridian flag value {at} FLAG --safe-value VALUE`, or add --accept-unknown-values",
+                 one with `meridian flag value {at} FLAG --safe-value VALUE` or as meridianSafeValue in its file, or add --accept-unknown-values",
                 unknown.join(", ")
             );
             return Err(because(Code::FailedPrecondition, reason::NO_SWITCH, text));

@@ -8,7 +8,8 @@ use meridian_client::proto::rule;
 use crate::text::clean;
 
 pub(crate) fn line(FindingView { severity, path, rule, message }: &FindingView) -> String {
-    clean(&format!("{severity}: {path}: {message} ({rule})")).into_owned()
+    let place = if path == "$" { String::new() } else { format!("{path}: ") };
+    clean(&format!("{severity}: {place}{message} ({rule})")).into_owned()
 }
 
 pub(crate) fn write<'a>(

@@ -41,6 +41,12 @@ fn other_form(error: &clap::Error, path: &[&str]) -> Option<String> {
         ["serve" | "edge" | "restore" | "doctor"] if is_unknown && is_word(&argument) => {
             format!("for a configuration, write `--config {}`", shell_word(&argument))
         }
+        ["flag", verb @ ("allow" | "deny")] if ["--segment", "--when"].contains(&&*argument) => {
+            let value = if *verb == "deny" { " --value off" } else { "" };
+            format!(
+                "this command takes ids; write `meridian flag rule add PROJECT/ENV FLAG {argument} …{value}`"
+            )
+        }
         ["check-config"] if argument == "--config" => "write `meridian check-config FILE`".to_owned(),
         ["drain" | "undrain"] if argument.contains("NODE") && is_word(&value) => {
             format!("for a region, write `--region {}`", shell_word(&value))

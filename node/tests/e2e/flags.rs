@@ -170,6 +170,45 @@ fn flag_is_created_tried_and_copied_in_each_format() {
 }
 
 #[test]
+fn variants_go_into_the_field_of_a_statsig_config() {
+    let place = Place::new("flags-field/live");
+    place.run(
+        "flag create ENV colour --format statsig --variants old=blue,new=green --field c --when country=DE",
+    );
+    let gets = |country: &str| {
+        place.json(&format!("flag try ENV colour id=u1 country={country}"))["published"]["value"].take()
+    };
+    assert_eq!([gets("DE"), gets("US")], [json!({"c": "green"}), json!({"c": "blue"})]);
+}
+
+#[test]
+fn copy_advises_a_ramp_only_for_a_boolean() {
+    let [staging, live] = ["staging", "live"].map(|name| Place::new(&format!("flags-advice/{name}")));
+    staging.run("flag create ENV cart --format flagd --share 100");
+    staging.run("flag create ENV banner --value hello");
+    staging.run("flag value ENV banner welcome");
+    let copied = shared().meridian(&["flag", "copy", &staging.0, &live.0, "cart", "banner"]);
+    assert!(copied.stderr.contains("launch cart gradually"), "{copied:#?}");
+    assert!(!copied.stderr.contains("launch banner"), "{copied:#?}");
+    assert!(copied.stderr.contains("`meridian flag enable flags-advice/live flag/banner`"), "{copied:#?}");
+}
+
+#[test]
+fn copy_brings_a_new_exclusion_to_a_live_flag_but_no_new_launch() {
+    for format in ["flagd", "statsig"] {
+        let [staging, live] = ["staging", "live"].map(|name| Place::new(&format!("further-{format}/{name}")));
+        let copy = ["flag", "copy", &staging.0, &live.0, "cart"];
+        staging.run(&format!("flag create ENV cart --format {format} --share 10"));
+        live.run(&format!("flag copy {} ENV cart --on", staging.0));
+        staging.run("flag ramp ENV cart 90");
+        staging.run("flag rule add ENV cart --when country=NZ --value off");
+        shared().meridian(&copy).says(&["10 % → nobody in NZ; else 10 %"]);
+        staging.run("flag rule add ENV cart --when country=DE");
+        shared().meridian(&copy).fails(1, &["meridian flag rule add"]);
+    }
+}
+
+#[test]
 fn condition_on_the_command_line_means_what_it_says() {
     let live = Place::with_flags("flags-when/live", json!({"old": flag("on")}));
     let create =

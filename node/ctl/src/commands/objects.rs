@@ -110,9 +110,9 @@ pub enum ObjectCommand {
     Ramp(ramp::Ramp),
     /// Compare two environments, or copy flags from one to the other
     ///
-    /// A copy includes the rules of a flag with their percentages, and brings missing segments along. A flag that
-    /// exists in the destination stays on or off as it is there, and keeps its salts, so that users stay in their
-    /// buckets. A new flag arrives turned off.
+    /// A copy includes the rules of a flag, and brings missing segments along. A flag that exists in the destination
+    /// keeps its switch and its percentages, and also its salts, so that users stay in their buckets. A new flag
+    /// arrives turned off.
     #[command(after_help = examples!("meridian flag copy shop/staging shop/live", "meridian flag copy shop/staging shop/live checkout"))]
     Copy(copy::Copy),
     /// Add, replace or delete the flags and segments in a file, as one new version

@@ -152,6 +152,17 @@ fn add_rule(
     if let Some(twin) =
         flag.rules.iter().position(|stored| asks_no_more(stored, &rule) && asks_no_more(&rule, stored))
     {
+        let stored = &flag.rules[twin];
+        let is_partial = |rule: &Rule| rule.share > 0.0 && rule.share < 100.0;
+        // Its author may mean a further part of a split.
+        if is_partial(stored) && is_partial(&rule) && stored.gives != rule.gives {
+            let number = twin + 1;
+            let text = format!(
+                "rule {number} splits the same users, and this would replace it: add a part to it with \"Split further\" \
+                 in the console, or first remove it with `meridian flag rule remove`"
+            );
+            return Err(Refused::at("rules", text));
+        }
         // The stored rule keeps its salt, so a larger share keeps its users.
         let Rule { share, gives, also, custom, by, .. } = rule;
         rule = Rule { share, gives, also, custom, by, ..flag.rules.remove(twin) };

@@ -309,7 +309,8 @@ impl Check<'_> {
             if self.is_only_on() && part.gives != ON {
                 self.refuse(
                     format!("{path}.gives"),
-                    "a rule can only give on here: negate its condition instead",
+                    "a rule can only give on here, so a further rule only adds users: to keep users out, name them in \
+                     `meridian flag deny`, or add the negated condition to each of the flag's rules in the console",
                 );
             } else {
                 self.gives(&part.gives, format!("{path}.gives"));

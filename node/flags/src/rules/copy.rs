@@ -143,7 +143,7 @@ pub fn adopt(to: &Index, id: &str, json: &[u8]) -> Result<Bytes, Refused> {
 }
 
 /// A copied flag with the percentages that it has in `to`, so that a copy launches nothing. If the flag is on there, a rule
-/// that cannot be matched is refused.
+/// that cannot be matched is refused, unless it only keeps users out.
 pub fn with_percentages_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, Refused> {
     let text = Node::checked(&json).text();
     let (Some(grammar), Some(present), Some(copy)) =
@@ -157,6 +157,13 @@ pub fn with_percentages_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, R
     let pairs = pair_rules(&copy.rules, &present.rules);
     let variants = |rule: &Rule| rule.parts().into_iter().map(|part| part.gives).collect::<Vec<_>>();
     let is_partial = |rule: &Rule| rule.custom.is_none() && rule.share < 100.0;
+    let is_off_safe = present.safe_value.is_none() && !stops::is_inverted(to, id);
+    let only_excludes = |rule: &Rule| {
+        is_off_safe
+            && rule.custom.is_none()
+            && rule.share == 100.0
+            && copy.value(&rule.gives) == Some("false")
+    };
     let mut kept = copy.clone();
     let mut has_unmatched = (0..present.rules.len())
         .any(|position| is_partial(&present.rules[position]) && !pairs.contains(&Some(position)));
@@ -172,13 +179,14 @@ pub fn with_percentages_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, R
                 rule.also.clone_from(&paired.also);
             }
             Some(paired) => has_unmatched |= is_partial(paired),
-            None => has_unmatched |= rule.share > 0.0,
+            None => has_unmatched |= rule.share > 0.0 && !only_excludes(rule),
         }
     }
     if has_unmatched && present.state == State::Active {
         let text = format!(
             "{} is on in the destination, and the rules of the copy do not match its rules, so its percentages cannot be \
-             kept: disable it there first, or copy the percentages too with `meridian flag copy --on`",
+             kept: first make the rules match with `meridian flag rule add` or `flag rule remove` there, at the percentages \
+             that you want, or copy the percentages too with `meridian flag copy --on`",
             Shown(id)
         );
         return Err(Refused::at("", text));

@@ -146,7 +146,10 @@ impl<'a> Words<'a> {
                 Some(share) => format!("{share} %{}{whom}", rule.map(by).unwrap_or_default()),
             }
         });
-        (self.join(phrases, if falls_through { "; also " } else { "; else " }, "rules"), Some(Reach::Some))
+        (
+            self.join_rules(phrases.collect(), if falls_through { "; also " } else { "; else " }),
+            Some(Reach::Some),
+        )
     }
 
     fn who_gets_what(&self, rules: &[&Rule], otherwise: Option<&str>) -> String {
@@ -167,7 +170,7 @@ impl<'a> Words<'a> {
                 }
             }
         });
-        let mut text = self.join(phrases, "; else ", "rules");
+        let mut text = self.join_rules(phrases.collect(), "; else ");
         if !rules.last().is_some_and(|rule| self.is_last(rule)) {
             text += if rules.is_empty() { "" } else { "; else " };
             text += &self.label(otherwise);
@@ -362,6 +365,15 @@ impl<'a> Words<'a> {
         let shown = self.shown(phrases.len());
         let counted = (shown < phrases.len()).then(|| format!("{} more {noun}", phrases.len() - shown));
         phrases.take(shown).chain(counted).collect::<Vec<_>>().join(between)
+    }
+
+    /// The last rule is always named, because it usually decides for most users.
+    fn join_rules(&self, mut phrases: Vec<String>, between: &str) -> String {
+        let (count, shown) = (phrases.len(), self.shown(phrases.len()));
+        if shown < count {
+            phrases.splice(shown - 1..count - 1, [format!("{} more rules", count - shown)]);
+        }
+        phrases.join(between)
     }
 
     /// How many of so many items are named. One more takes no more space than its count.

@@ -131,6 +131,26 @@ fn an_exclusion_comes_first_and_a_repeated_rule_is_changed() {
 }
 
 #[test]
+fn a_second_percentage_does_not_replace_the_variant_of_the_first() {
+    let variants = ["blue", "green", "red"].map(|name| json!({"name": name, "value": format!("{name:?}")}));
+    let flag = json!({"value_type": "text", "variants": variants, "otherwise": "blue"});
+    let rule = |share: u32, text: &str| json!({"add_rule": {"conditions": [], "share": share, "value": {"text": text}}});
+    let split = adjust(&create(Format::Flagd, flag).unwrap(), rule(33, "green"));
+    assert!(send(&split, EditKind::Adjust, "f", &rule(33, "red")).unwrap_err().contains("would replace it"));
+    assert_eq!(said(&adjust(&split, rule(50, "green"))), r#""green" for 50 %, "blue" for 50 %"#);
+    assert_eq!(said(&adjust(&split, rule(100, "red"))), r#""red""#);
+}
+
+#[test]
+fn a_summary_of_many_rules_names_the_last() {
+    let mut rules: Vec<_> =
+        ["DE", "AT", "CH", "NZ"].map(|code| json!({"conditions": [country(code)]})).into();
+    rules.push(json!({"share": 25}));
+    let index = create(Format::Flagd, json!({"rules": rules})).unwrap();
+    assert_eq!(said(&index), "everybody in DE; else everybody in AT; else 2 more rules; else 25 %");
+}
+
+#[test]
 fn a_new_rule_goes_before_those_that_would_hide_it() {
     let pro = || attribute("plan", "is_one_of", &["pro"]);
     let mut index =

@@ -34,7 +34,7 @@ pub struct Create {
     /// Serve this number, text or JSON object instead of on and off. It is also the flag's safe value
     #[arg(long, allow_negative_numbers = true, conflicts_with_all = ["variants", "when", "segment", "share", "by"])]
     value: Option<String>,
-    /// Put --value into this field of a JSON object, which Statsig's format needs
+    /// Put --value or each variant into this field of a JSON object, which Statsig's format needs
     #[arg(long, value_name = "NAME", requires = "value")]
     field: Option<String>,
     /// Serve named values instead of on and off, as in old=acme,new=fast. The first is the default and the safe value,
@@ -82,7 +82,12 @@ struct Variant {
 pub(super) async fn flag(client: &Client, create: Create, output: Output) -> Result<(), Exit> {
     let Create { mut new, target, share, by, value, field, variants } = create;
     let mut variants: Vec<_> = variants.into_iter().flat_map(|it| it.0).collect();
-    variants.extend(value.map(|text| Variant { name: "value-1".to_owned(), text: with_field(field, text) }));
+    variants.extend(value.map(|text| Variant { name: "value-1".to_owned(), text }));
+    if let Some(field) = &field {
+        for variant in &mut variants {
+            variant.text = with_field(field, &variant.text);
+        }
+    }
     let conditions = new.conditions.clone().into_json();
     let share = share.or((!conditions.is_empty()).then_some(100.0)).or(by.as_ref().map(|_by| 0.0));
     let gives = match &variants[..] {
@@ -135,10 +140,12 @@ async fn send(client: &Client, new: New, mut rules: Value, output: Output) -> Re
     change::send(client, &new.environment, objects, 0, new.terms, output).await
 }
 
-fn with_field(field: Option<String>, text: String) -> String {
-    let Some(field) = field else { return text };
-    let json =
-        if serde_json::from_str::<Value>(&text).is_ok() { text } else { Value::from(text).to_string() };
+fn with_field(field: &str, text: &str) -> String {
+    let json = if serde_json::from_str::<Value>(text).is_ok() {
+        text.to_owned()
+    } else {
+        Value::from(text).to_string()
+    };
     format!("{{{}:{json}}}", Value::from(field))
 }
 

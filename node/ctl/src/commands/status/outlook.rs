@@ -222,7 +222,7 @@ impl Credential {
         };
         let used = match self.last_used_at_ms {
             Some(time_ms) => format!("last used {}", age(now_ms, time_ms)),
-            None => "no member reports a use".to_owned(),
+            None => "no member reports a use, but edges are not asked".to_owned(),
         };
         format!("{subject} expires {} ({}); {used}", until(now_ms, Some(*expires_at_ms)), utc(*expires_at_ms))
     }

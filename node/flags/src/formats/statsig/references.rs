@@ -54,8 +54,7 @@ pub(super) fn check(project: &Project<'_>, findings: &mut Findings) {
                 }
             }
             if has_own_rule && find(&spec, "enabled").is_some_and(Node::is_false) {
-                let text =
-                    format_args!("disabled: served without its rules, except those that ask a holdout");
+                let text = format_args!("it is disabled, so its own rules apply only once it is enabled");
                 findings.warning(rule::STATSIG_DISABLED_WITH_RULES, &path, text);
             }
         }

@@ -119,6 +119,12 @@ impl Flag {
                 "repeat the conditions of one rule in `meridian flag rule add {at} {word} --share PERCENT`, or edit it on the flags page"
             );
             if self.users == Users::EveryoneElse {
+                let edit = match Share::of(&self.rules, Users::OfRule) {
+                    Ok(share) if share.condition().is_none() => {
+                        "leave out --everyone-else to ramp its last rule".to_owned()
+                    }
+                    _ => edit,
+                };
                 return CommandError::local(format!(
                     "{id} cannot be ramped for everyone else, because {why}"
                 ))
@@ -166,9 +172,16 @@ impl Flag {
             .hint("add --everyone-else to keep that rule, and to ramp all other users"))
     }
 
-    /// How to release a flag that is off, and whose percentage would apply all at once. `None` for any other flag.
+    /// How to release a setting that is off, or a boolean whose percentage would apply all at once. `None` for any other flag.
     pub(in crate::commands::objects) fn gradual_release(&self, at: &EnvironmentName) -> Option<String> {
-        let share = self.share(at).ok().filter(|share| !self.is_active() && share.percent() > 0.0)?;
+        if self.is_active() {
+            return None;
+        } else if self.rules["value_type"] != "boolean" {
+            // Lowering the percentage of a setting would serve its old value.
+            let enable = format!("it takes effect with `meridian flag enable {at} {}`", shell_word(&self.id));
+            return (self.stop.is_none() && self.rules["kind"] == "flag").then_some(enable);
+        }
+        let share = self.share(at).ok().filter(|share| share.percent() > 0.0)?;
         let name = &self.name;
         Some(match share.condition() {
             None => format!(
@@ -176,9 +189,10 @@ impl Flag {
                 self.ramp_to_zero(at)
             ),
             // The rule may be for the staff, who should get the flag at once, or for a whole country.
-            Some(_) => format!(
-                "enabling {name} gives it to those users immediately, unless you first lower that percentage \
-                 with `flag ramp`; its option --everyone-else gives the flag gradually to all other users"
+            Some(condition) => format!(
+                "enabling {name} immediately gives it to {} % of the users for whom {condition}; \
+                 `flag ramp --everyone-else` gives it gradually to all others",
+                share.percent()
             ),
         })
     }

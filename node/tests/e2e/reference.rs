@@ -92,6 +92,14 @@ fn errors_page_is_current() {
     check_tables("reference/errors.md", tables);
 }
 
+/// The options in a command's help, each with its description.
+fn options(help: &str) -> Vec<String> {
+    let lines: Vec<_> = help.lines().collect();
+    let blocks = lines.chunk_by(|_, next| next.is_empty() || next.starts_with("          "));
+    let blocks = blocks.map(|block| block.join("\n").trim_end().to_owned());
+    blocks.filter(|block| block.trim_start().starts_with('-')).collect()
+}
+
 #[test]
 fn commands_page_is_current() {
     let help = |command: &str| {
@@ -105,18 +113,31 @@ fn commands_page_is_current() {
     let output = &whoami[whoami.find("  -o, --output").unwrap()..whoami.find("  -h, --help").unwrap()];
     let hint = &whoami[whoami.find("\n\nConnection options").unwrap()..];
     let exit_codes = &whoami[whoami.find("\n\nExit codes").unwrap()..whoami.len() - hint.len()];
+    let commands = interface("command ")
+        .filter(|line| !line.starts_with('-') && !line.contains(" -") && !line.contains(['<', '(']));
+    let helps: Vec<_> = commands
+        .map(|it| (it, help(it).replace(hint, "").replace(exit_codes, "").replace(output, "")))
+        .collect();
+    let mut uses = BTreeMap::<String, usize>::new();
+    for option in helps.iter().flat_map(|(_, help)| options(help)) {
+        *uses.entry(option).or_default() += 1;
+    }
+    let shared: Vec<_> =
+        uses.into_iter().filter(|(_, count)| *count >= 20).map(|(option, _)| option).collect();
     let mut page = format!(
         "# Commands\n\n`just reference` generates this page from `--help`. Every command also takes the options \
          of `meridian` itself, and the [exit codes](errors.md#exit-codes) are the same unless a command \
-         lists its own.\n\n```text\n{root}\n```\n"
+         lists its own. An option without a description is a [shared one](#shared-options).\n\n\
+         ```text\n{root}\n```\n\n## Shared options\n\n```text\n{}\n```\n",
+        shared.join("\n\n")
     );
-    for command in interface("command ").filter(|line| !line.contains(" -") && !line.contains(['<', '('])) {
-        if !command.starts_with('-') {
-            page += &format!(
-                "\n## meridian {command}\n\n```text\n{}\n```\n",
-                help(command).replace(hint, "").replace(exit_codes, "").replace(output, "")
-            );
+    for (command, help) in &helps {
+        let mut text = help.clone();
+        for option in options(help).iter().filter(|option| shared.contains(option)) {
+            let name = option.lines().next().unwrap();
+            text = text.replace(option, name);
         }
+        page += &format!("\n## meridian {command}\n\n```text\n{text}\n```\n");
     }
     check_page("reference/commands.md", &page);
 }

@@ -13,7 +13,7 @@ from unittest.mock import patch
 
 from driver import Driver, wait_for
 from following import Application, document
-from harness import check, demo_cluster, example, nginx, reserve_address
+from harness import check, demo_cluster, nginx, reserve_address
 from testbed import Environment
 
 PERIOD_S = 20
@@ -23,10 +23,20 @@ APART_S = 8
 
 
 def start_proxy(cluster, stack):
-    """The manual's nginx, which sends each call to another node."""
+    """An nginx that sends each call to another node, with the settings that docs/operations/balancers.md asks of a proxy."""
     address = reserve_address()
-    addresses = {r":?\b8400": address} | {f"10.1.0.{number}:7400": node.grpc for number, node in enumerate(cluster.nodes, 1)}
-    config = example("operations/balancers.md", "nginx", addresses, "A node for each call")
+    config = f"""
+        http {{
+            upstream nodes {{ {" ".join(f"server {node.grpc};" for node in cluster.nodes)} }}
+            server {{
+                listen {address} http2;
+                client_max_body_size 0;
+                client_body_timeout 3h;
+                grpc_read_timeout 3h;
+                location / {{ grpc_pass grpc://nodes; }}
+            }}
+        }}
+    """
 
     def listens():
         with socket.socket() as probe:

@@ -7,12 +7,14 @@ built := if path_exists("target/release/meridian") == "true" { "target/release/m
 # The program that `just measure` runs. After `just pgo`, `just measured=target/pgo/meridian measure polls` takes that of a release.
 measured := "target/dist/meridian"
 
-# The build that scenarios and the soak run. `just profile=dist one-way` takes the released one, as the proof does.
+# The build that scenarios and the soak run. `just profile=dist one-way` takes the fully optimised one, as the proof does.
 profile := "release"
 programs := "target" / profile
 # The daemon of `release` is the default, so that ARGS can name another.
 daemon := if profile == "release" { "" } else { " --binary " + programs / "meridian" }
 run_scenario := programs / "meridian-chaos run" + daemon + " --scenario"
+# What `chaos-upgrade` upgrades to. With `dist`, that is the program which a release for Linux ships.
+upgraded := if profile == "dist" { "target/pgo/meridian" } else { programs / "meridian" }
 
 # List the recipes.
 default:
@@ -270,12 +272,13 @@ chaos-upgrade REVISION="" *ARGS: (build profile)
     #!/usr/bin/env bash
     set -euo pipefail
     previous=$(chaos/previous.sh {{REVISION}})
-    {{run_scenario}} upgrade --previous "$previous" {{ARGS}}
+    [ {{profile}} != dist ] || just build-pgo
+    {{programs}}/meridian-chaos run --binary {{upgraded}} --scenario upgrade --previous "$previous" {{ARGS}}
     # An older revision may lack stops.
-    [ -n "{{REVISION}}" ] || chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos upgrade-stops --previous "$previous"
-    node/tests/run.sh {{programs}}/meridian mixed "$previous"
+    [ -n "{{REVISION}}" ] || chaos/sdks.sh {{upgraded}} {{programs}}/meridian-chaos upgrade-stops --previous "$previous"
+    node/tests/run.sh {{upgraded}} mixed "$previous"
     # The page shows the versions of the last two releases.
-    [ -n "{{REVISION}}" ] || MERIDIAN_EARLIER=$previous node/tests/manual/run.sh {{programs}}/meridian upgrade_a_cluster
+    [ -n "{{REVISION}}" ] || MERIDIAN_EARLIER=$previous node/tests/manual/run.sh {{upgraded}} upgrade_a_cluster
 
 # Look for leaks in a node, an edge, a mirror and an agent under churn.
 [group("chaos")]
@@ -289,9 +292,9 @@ chaos-ci BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
 
 # An hour in the shape of production. A pass without ARGS goes into docs/proof. Needs PyPI, HAProxy and Go.
 [group("chaos"), private]
-chaos-production *ARGS: build-dist \
+chaos-production *ARGS: build-pgo \
     (with-porcupine "target/dist/meridian-chaos" replace_regex("--report target/chaos/production " + ARGS, '.*--report[ =](\S+).*', '$1') \
-        "chaos/sdks.sh target/dist/meridian target/dist/meridian-chaos production --duration 60m" ARGS)
+        "chaos/sdks.sh target/pgo/meridian target/dist/meridian-chaos production --duration 60m" ARGS)
     {{ if ARGS == "" { "install -D --mode 644 --target-directory docs/proof target/chaos/production/{summary.md,timeline.svg}" } else { "" } }}
 
 # An hour of short faults with SDKs in Go, Java and Python. `--duration 5m` is one round.
@@ -449,6 +452,11 @@ build PROFILE:
 
 [private]
 build-dist: (build "dist")
+
+# Each training gives another program, so the one of this commit is kept for all checks.
+[private]
+build-pgo: build-dist
+    [ "$(target/pgo/meridian --version 2>&1)" = "$(target/dist/meridian --version)" ] || node/packaging/pgo.sh
 
 [private]
 simulate *ARGS:

@@ -223,7 +223,7 @@ def test_workflow_and_guide_have_each_part_of_ci():
 
 def test_guide_has_each_part_of_the_gate_and_they_take_under_two_hours():
     guide = (ROOT / "docs/releasing.md").read_text()
-    minutes = dict(re.findall(r"(?m)^\| `([\w-]+)` \|.*\| (\d+) \| [\d.]+ \|$", guide))
+    minutes = dict(re.findall(r"(?m)^\| `([\w-]+)` \|.*\| (\d+) \|$", guide))
     assert list(minutes) == list(GATE)
     build = re.search(r"`dist` programs adds \d+ to (\d+) minutes", guide)[1]
     assert sum(map(int, [build, *minutes.values()])) < 120

@@ -268,11 +268,10 @@ sdk-scenario NAME *ARGS: (build profile)
 
 # Upgrade from the previous release or REVISION, downgrade, and upgrade again, under load.
 [group("chaos")]
-chaos-upgrade REVISION="" *ARGS: (build profile)
+chaos-upgrade REVISION="" *ARGS: (build-with-pgo profile)
     #!/usr/bin/env bash
     set -euo pipefail
     previous=$(chaos/previous.sh {{REVISION}})
-    [ {{profile}} != dist ] || just build-pgo
     {{programs}}/meridian-chaos run --binary {{upgraded}} --scenario upgrade --previous "$previous" {{ARGS}}
     # An older revision may lack stops.
     [ -n "{{REVISION}}" ] || chaos/sdks.sh {{upgraded}} {{programs}}/meridian-chaos upgrade-stops --previous "$previous"
@@ -292,7 +291,7 @@ chaos-ci BINARY="target/release/meridian" CHAOS="target/release/meridian-chaos":
 
 # An hour in the shape of production. A pass without ARGS goes into docs/proof. Needs PyPI, HAProxy and Go.
 [group("chaos"), private]
-chaos-production *ARGS: build-pgo \
+chaos-production *ARGS: (build-with-pgo "dist") \
     (with-porcupine "target/dist/meridian-chaos" replace_regex("--report target/chaos/production " + ARGS, '.*--report[ =](\S+).*', '$1') \
         "chaos/sdks.sh target/pgo/meridian target/dist/meridian-chaos production --duration 60m" ARGS)
     {{ if ARGS == "" { "install -D --mode 644 --target-directory docs/proof target/chaos/production/{summary.md,timeline.svg}" } else { "" } }}
@@ -453,10 +452,10 @@ build PROFILE:
 [private]
 build-dist: (build "dist")
 
-# Each training gives another program, so the one of this commit is kept for all checks.
+# Adds the profiled program to `dist`. Each training gives another one, so that of this commit is kept for all checks.
 [private]
-build-pgo: build-dist
-    [ "$(target/pgo/meridian --version 2>&1)" = "$(target/dist/meridian --version)" ] || node/packaging/pgo.sh
+build-with-pgo PROFILE: (build PROFILE)
+    [ {{PROFILE}} != dist ] || [ "$(target/pgo/meridian --version 2>&1)" = "$(target/dist/meridian --version)" ] || node/packaging/pgo.sh
 
 [private]
 simulate *ARGS:

@@ -8,7 +8,9 @@ use crate::support::Node;
 use crate::support::released::checks::{check, convert, finish_upgrade, go_on, with_each_record, workbench};
 use crate::support::released::record::{Ask, Record, Setup, start_edge, wait_for_edge};
 use crate::support::released::since_0_4_0::{NEWEST, OLDEST, PROJECTS, document};
-use crate::support::released::{since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0, since_0_6_0};
+use crate::support::released::{
+    since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0, since_0_6_0, since_0_7_0,
+};
 
 #[test]
 fn data_directories_of_each_release_open_whole() {
@@ -49,6 +51,9 @@ fn data_directories_of_each_release_open_whole() {
         }
         if record.is_since([0, 6, 0]) {
             since_0_6_0::go_on(&bench);
+        }
+        if record.is_since([0, 7, 0]) {
+            since_0_7_0::go_on(&bench);
         }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);

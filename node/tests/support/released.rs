@@ -8,4 +8,5 @@ pub(crate) mod since_0_3_0;
 pub(crate) mod since_0_4_0;
 pub(crate) mod since_0_5_0;
 pub(crate) mod since_0_6_0;
+pub(crate) mod since_0_7_0;
 pub(crate) mod workbench;

@@ -4,10 +4,13 @@ use serde_json::{Value, json};
 
 use crate::support::released::checks::{check, convert, finish_upgrade, go_on, with_each_record, workbench};
 use crate::support::released::record::{remove_fields, start_edge, wait_for_edge};
-use crate::support::released::{since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0, since_0_6_0};
+use crate::support::released::{
+    since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0, since_0_6_0, since_0_7_0,
+};
 
 /// A restore begins a new file for each ID list, and pauses each queue.
-const CHANGED_BY_RESTORE: &[&str] = &["creationTime", "fileID", "paused", "size"];
+const CHANGED_BY_RESTORE: &[&str] =
+    &["creationTime", "fileID", "halted_ms", "paused", "size", "waits_for", "why"];
 
 #[test]
 fn backup_of_each_release_restores_whole() {
@@ -49,6 +52,9 @@ fn backup_of_each_release_restores_whole() {
         }
         if record.is_since([0, 6, 0]) {
             since_0_6_0::go_on(&bench);
+        }
+        if record.is_since([0, 7, 0]) {
+            since_0_7_0::go_on(&bench);
         }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);

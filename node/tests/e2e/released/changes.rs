@@ -149,6 +149,31 @@ const COMMANDS_SINCE_0_4_0: &[(&str, i32)] = &[
     ("status", 0),
 ];
 
+/// Like [`COMMANDS`], for what 0.7.0 added.
+const COMMANDS_SINCE_0_7_0: &[(&str, i32)] = &[
+    ("env create maps/daily", 0),
+    ("flag create maps/daily cart --format flagd", 0),
+    ("flag create maps/daily limit --value 10", 0),
+    ("flag allow maps/daily cart ada", 0),
+    ("flag deny maps/daily cart bob", 0),
+    ("flag value maps/daily limit 20", 0),
+    ("segment create maps/daily staff --when plan=staff", 0),
+    ("schema infer maps/daily --set", 0),
+    ("schema list maps/daily", 0),
+    ("flag value maps/daily limit text", 5),
+    ("schema remove maps/daily --flag limit", 0),
+    ("flag unused maps/daily --for 30d", 0),
+    ("flag create maps/daily search", 0),
+    ("flag ramp maps/daily search 10,100 --bake 1h --require errors", 0),
+    ("queue list maps/daily", 0),
+    ("queue pause maps/daily --reason why", 0),
+    ("queue resume maps/daily", 0),
+    ("env set maps/daily --approvals on", 0),
+    ("flag allow maps/daily cart cy", 4),
+    ("flag allow maps/daily cart cy --queue", 0),
+    ("queue list maps/daily", 0),
+];
+
 impl Interface {
     pub(super) fn record_changes(&mut self) {
         let mut bench = Workbench::new();
@@ -174,10 +199,9 @@ impl Interface {
         let flag = json!({"state": "ENABLED", "variants": {"on": true}, "defaultVariant": "on"});
         bench.write("flags.json", json!({"flags": {"cart": flag}}));
         bench.write("nested.json", json!({"features": {"cart": true}}));
-        for (line, code) in
-            COMMANDS_SINCE_0_2_0.iter().chain(COMMANDS_SINCE_0_3_0).chain(COMMANDS_SINCE_0_4_0)
-        {
-            self.ask(&bench, line, *code);
+        let added = [COMMANDS_SINCE_0_2_0, COMMANDS_SINCE_0_3_0, COMMANDS_SINCE_0_4_0, COMMANDS_SINCE_0_7_0];
+        for (line, code) in added.concat() {
+            self.ask(&bench, line, code);
         }
         self.command(&["login"], &bench.login(&json!({"aud": "maps"})));
         self.metrics(&bench.node().http("/metrics").unwrap().1);

@@ -12,7 +12,9 @@ use crate::support::released::record::{
     Answer, PROJECTS, Question, Record, Setup, copy_tree, key, start_edge, wait_for_edge,
 };
 use crate::support::released::workbench::{Workbench, statsig_project, token};
-use crate::support::released::{since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0, since_0_6_0};
+use crate::support::released::{
+    since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0, since_0_6_0, since_0_7_0,
+};
 use crate::support::{OPERATOR_TOKEN, http_get_with, until};
 
 #[test]
@@ -38,6 +40,7 @@ fn write_the_data_of_this_version() {
     questions.extend(since_0_4_0::fill(&bench, since_0_4_0::PROJECTS[0]));
     questions.extend(since_0_5_0::fill(&bench, since_0_5_0::PROJECTS[0]));
     questions.extend(since_0_6_0::fill(&bench, since_0_6_0::PROJECTS[0]));
+    questions.extend(since_0_7_0::fill(&bench, since_0_7_0::PROJECTS[0]));
     bench.run("backup {dir}/earlier").ok();
     questions.extend(fill(&bench, PROJECTS[1]));
     questions.extend(since_0_2_0::fill(&bench, since_0_2_0::PROJECTS[1]));
@@ -45,6 +48,7 @@ fn write_the_data_of_this_version() {
     questions.extend(since_0_4_0::fill(&bench, since_0_4_0::PROJECTS[1]));
     questions.extend(since_0_5_0::fill(&bench, since_0_5_0::PROJECTS[1]));
     questions.extend(since_0_6_0::fill(&bench, since_0_6_0::PROJECTS[1]));
+    questions.extend(since_0_7_0::fill(&bench, since_0_7_0::PROJECTS[1]));
     bench.run("list add shop/live beta {dir}/late").ok();
     bench.run("placement set r1").ok();
 

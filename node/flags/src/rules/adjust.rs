@@ -153,9 +153,11 @@ fn add_rule(
         flag.rules.iter().position(|stored| asks_no_more(stored, &rule) && asks_no_more(&rule, stored))
     {
         let stored = &flag.rules[twin];
-        let is_partial = |rule: &Rule| rule.share > 0.0 && rule.share < 100.0;
-        // Its author may mean a further part of a split.
-        if is_partial(stored) && is_partial(&rule) && stored.gives != rule.gives {
+        let is_part =
+            |rule: &Rule| rule.share > 0.0 && rule.share < 100.0 && !rule.gives.starts_with(values::UNNAMED);
+        let can_split = grammar.abilities.splits && flag.variants.len() > 2;
+        // With named variants, its author may mean a further part of a split.
+        if can_split && is_part(stored) && is_part(&rule) && stored.gives != rule.gives {
             let number = twin + 1;
             let text = format!(
                 "rule {number} splits the same users, and this would replace it: add a part to it with \"Split further\" \

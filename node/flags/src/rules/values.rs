@@ -16,7 +16,7 @@ use crate::rule_model::{Flag, ValueType, Variant};
 use crate::stops::Stop;
 
 /// Begins the name of a variant that no person has named.
-const UNNAMED: &str = "value-";
+pub(super) const UNNAMED: &str = "value-";
 
 /// A refusal names no more.
 const MAX_CHOICES: usize = 10;

@@ -139,6 +139,7 @@ fn a_second_percentage_does_not_replace_the_variant_of_the_first() {
     assert!(send(&split, EditKind::Adjust, "f", &rule(33, "red")).unwrap_err().contains("would replace it"));
     assert_eq!(said(&adjust(&split, rule(50, "green"))), r#""green" for 50 %, "blue" for 50 %"#);
     assert_eq!(said(&adjust(&split, rule(100, "red"))), r#""red""#);
+    assert_eq!(said(&adjust(&split, rule(33, r#""teal""#))), r#""teal" for 33 %, "blue" for 67 %"#);
 }
 
 #[test]

@@ -45,7 +45,8 @@ make_base_images() {
     install_debian_packages buildah debootstrap
     local reason
     reason=$("$here/../bootstrap.sh" "$debian") || skip "$reason"
-    { read -r build_base && read -r runtime_base; } < <(awk '$1 == "FROM" { print $2 }' "$here/../Dockerfile")
+    # The other stages begin from an earlier one or from nothing, and so have no tag.
+    { read -r build_base && read -r runtime_base; } < <(awk '$1 == "FROM" && $2 ~ /:/ { print $2 }' "$here/../Dockerfile")
 
     copy_packages "$work/build-base" libc6 libacl1 libattr1 libpcre2-8-0 libselinux1 coreutils dash
     install -D "$here/stand-ins/cargo.sh" "$work/build-base/usr/bin/cargo"

@@ -34,6 +34,9 @@ STEPS = [
 
 def change(matrix, environment, command, ids):
     words = ["--accept", "removed"] if command in ("set", "delete") else []
+    # The steps before it have pinned their ids, and the file undoes them.
+    if command == "set":
+        words += ["--over", LIST]
     if ids is not None:
         file = matrix.directory / "ids.txt"
         file.write_text("\n".join(ids), encoding="utf-8")

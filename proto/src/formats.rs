@@ -13,7 +13,7 @@ pub const SNAPSHOT: u32 = 2;
 
 /// The meaning of log commands, and the rows that they produce. This is the newest version that the program
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
-pub const STATE: u32 = 9;
+pub const STATE: u32 = 10;
 
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;
@@ -45,6 +45,9 @@ pub const NO_HISTORY_STATE_VERSION: u32 = 7;
 /// The state version from which a job's key can be without history on a server, an admin can extend a token that its holder cannot,
 /// and the cluster remembers retired first tokens.
 pub const CREDENTIALS_STATE_VERSION: u32 = 9;
+
+/// The first [`STATE`] whose nodes all take rows above [`MAX_SMALL_ROW_BYTES`](crate::bounds::MAX_SMALL_ROW_BYTES) into a snapshot.
+pub const LARGE_ROWS_STATE_VERSION: u32 = 10;
 
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.

@@ -227,5 +227,8 @@ pub const MAX_SCHEMA_BYTES: usize = 32 << 10;
 pub const MAX_SCHEMAS: usize = 1_000;
 pub const MAX_ALL_SCHEMAS_BYTES: usize = 512 << 10;
 
-/// A queued change is one row, and a snapshot takes rows of 48 KiB.
+/// A queued change is one row, which stays within [`MAX_SMALL_ROW_BYTES`].
 pub const MAX_QUEUED_CHANGE_BYTES: usize = 40 << 10;
+
+/// A node of 0.7.0 neither writes nor reads a snapshot that has a larger row, counting its key.
+pub const MAX_SMALL_ROW_BYTES: usize = 48 << 10;

@@ -151,7 +151,10 @@ impl Handle {
                 return Ok(Committed { revision: view.revision, outcome: Outcome::Refused(refusal) });
             }
         }
-        if let version @ 2.. = mutation.state_version() {
+        let of_rows = mutation.written_environment().zip(facts.as_deref());
+        let of_rows =
+            of_rows.map(|(at, facts)| self.catalog().view().directory.state_version_of_rows(at, facts));
+        if let version @ 2.. = mutation.state_version().max(of_rows.unwrap_or(0)) {
             // Boxed, so that this rare path does not enlarge every proposal's future.
             Box::pin(state_version::require(&self.state.coordinator, version, deadline)).await?;
         }

@@ -3,21 +3,21 @@
 //! A committed entry that the log, a message or a snapshot refuses would fail on all members, and again at each
 //! start.
 
-use meridian_model::bounds::MAX_QUEUED_CHANGE_BYTES;
+use meridian_model::bounds::{MAX_QUEUED_CHANGE_BYTES, MAX_SMALL_ROW_BYTES};
 use meridian_model::command::Amendment;
 use meridian_model::id_list::HASH_BYTES;
 use meridian_model::{Command, Mutation, wire};
 
 use crate::storage::log::MAX_ENTRY_BYTES;
-use crate::storage::snapshot::{MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta};
+use crate::storage::snapshot::{MAX_MEMBERSHIP_BYTES, Meta};
 use crate::types::{LeaderId, LogId, Membership, StoredMembership};
 
 /// Leaves space for the append request around the entry, which has the same bound as the log.
 const MAX_COMMAND_BYTES: usize = MAX_ENTRY_BYTES - (1 << 10);
 
-/// Bounds the part of a command that can end up in rows. A row holds texts of two commands at most, such as
+/// Bounds the texts of a command, which every member keeps in memory. A row holds texts of two commands at most, such as
 /// the label of a key and the prefix of its successor. The row of rollouts holds more, and truncates them.
-const MAX_FIELD_BYTES: usize = MAX_ROW_BYTES / 3;
+const MAX_FIELD_BYTES: usize = MAX_SMALL_ROW_BYTES / 3;
 
 #[derive(Clone, Copy)]
 pub(crate) enum Proposal<'a> {
@@ -56,7 +56,7 @@ pub(crate) fn membership_bytes(membership: &Membership) -> usize {
     Meta::encode_membership(&StoredMembership::new(Some(last), membership.clone())).len()
 }
 
-/// The part of a command that is stored outside of rows, or spread over many.
+/// The part of a command that has bounds of its own: documents, ids and facts.
 fn bulk_bytes(command: &Command) -> usize {
     let mutation = &command.mutation;
     let own_bytes = match mutation {

@@ -29,6 +29,7 @@ mod history;
 mod id_lists;
 mod issuers;
 mod keys;
+mod large_rows;
 mod mirrors;
 mod pins;
 mod plans;

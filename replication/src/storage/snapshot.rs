@@ -21,7 +21,7 @@ use rustix::io::Errno;
 
 use self::extents::{DocumentExtent, Extents};
 use self::format::Writer;
-pub(crate) use self::format::{Form, MAX_MEMBERSHIP_BYTES, MAX_ROW_BYTES, Meta, Reader, Record, Stored};
+pub(crate) use self::format::{Form, MAX_MEMBERSHIP_BYTES, Meta, Reader, Record, Stored};
 pub(crate) use self::incoming::Incoming;
 use super::space::Space;
 use super::{Error, files};

@@ -29,6 +29,7 @@ use meridian_proto::{formats, raft as proto};
 use prost::Message as _;
 
 use super::{BUFFER_BYTES, read_error};
+use crate::storage::log::MAX_ENTRY_BYTES;
 use crate::storage::{Error, progress};
 use crate::types::{LeaderId, LogId, SnapshotMeta, StoredMembership};
 use crate::wire::Wire as _;
@@ -44,8 +45,9 @@ const PATCH: u8 = 4;
 /// Longest cluster id; the identity file is stricter.
 const MAX_CLUSTER_ID_BYTES: usize = 256;
 
-/// Largest row with its key. Released nodes refuse larger ones.
-pub(crate) const MAX_ROW_BYTES: usize = 48 << 10;
+/// Largest row with its key. It only keeps a damaged length from claiming much memory. No row comes near it, because a
+/// row holds at most what one log entry carries, and a bounded part of earlier ones.
+pub(super) const MAX_ROW_BYTES: usize = 2 * MAX_ENTRY_BYTES;
 
 /// Largest encoded document: that of the largest log entry.
 pub(super) const MAX_DOCUMENT_BYTES: usize = 16 << 20;

@@ -1,6 +1,9 @@
 #![allow(clippy::unwrap_used)]
 
+mod full_rows;
+
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use meridian_model::credential::Role;
 use meridian_model::rollout::{Policy, Signal, Step};
@@ -22,8 +25,11 @@ fn shop() -> EnvironmentRef {
 }
 
 fn checked(actor: String, mutation: Mutation) -> Option<EntryPayload> {
-    let request_id = Some(RequestId(uuid::Uuid::new_v4().into_bytes()));
-    let command = Command { request_id, ..Command::by_cluster(actor, mutation, u64::MAX / 2) };
+    checked_command(Command::by_cluster(actor, mutation, u64::MAX / 2))
+}
+
+fn checked_command(command: Command) -> Option<EntryPayload> {
+    let command = Command { request_id: Some(RequestId(uuid::Uuid::new_v4().into_bytes())), ..command };
     let encoded = wire::encode_command(&command);
     check(Proposal::Command(&command, &encoded)).ok()?;
     Some(EntryPayload::Normal(EncodedCommand(encoded)))
@@ -101,11 +107,18 @@ fn proposal() -> impl Strategy<Value = Option<EntryPayload>> {
     prop_oneof![8 => command, 1 => membership]
 }
 
+fn store(proposals: Vec<Option<EntryPayload>>) -> meridian_model::State {
+    store_in(tempfile::tempdir().unwrap().path(), proposals)
+}
+
+fn open(data_dir: &Path) -> Disk {
+    Disk::open(DataDir::open(data_dir, "test", 1).unwrap()).unwrap()
+}
+
 /// Takes entries through a message, the log, a replay and a snapshot.
 #[tokio::main(flavor = "current_thread")]
-async fn store(proposals: Vec<Option<EntryPayload>>) -> meridian_model::State {
-    let temp = tempfile::tempdir().unwrap();
-    let open = || Disk::open(DataDir::open(temp.path(), "test", 1).unwrap()).unwrap();
+async fn store_in(data_dir: &Path, proposals: Vec<Option<EntryPayload>>) -> meridian_model::State {
+    let open = || open(data_dir);
     let mut log = open().log;
     let setup = [
         Mutation::CreateProject { project: shop().project },
@@ -149,42 +162,4 @@ fn largest_command_is_stored_and_a_larger_one_is_refused() {
     let sized = |bytes| checked(String::new(), publish(bytes, String::new()));
     assert!(sized(MAX_COMMAND_BYTES).is_none());
     store(vec![Some(sized(MAX_COMMAND_BYTES - 200).unwrap())]);
-}
-
-/// The row of an environment holds three rollouts, each with the texts of many commands.
-#[test]
-fn largest_rollouts_are_stored() {
-    let text = || "x".repeat(MAX_FIELD_BYTES / 3);
-    let region = |number| format!("r{number:063}").parse().unwrap();
-    let regions: Vec<_> = (0..bounds::MAX_REGION_POINTERS).map(region).collect();
-    let stages = regions.chunks(regions.len() / bounds::MAX_STAGES).map(<[_]>::to_vec).collect();
-    let required_checks = regions[..bounds::MAX_REQUIRED_CHECKS].to_vec();
-    let policy = Some(Policy { stages, bake_s: 1, required_checks, ..Policy::default() });
-    let mut mutations = vec![
-        Mutation::RaiseStateVersion { version: 4 },
-        Mutation::SetRolloutPolicy { name: "default".parse().unwrap(), policy },
-        publish(1, text()),
-    ];
-    let last_stage = bounds::MAX_STAGES as u32 + 1;
-    for (version, end) in
-        [(2, Step::Abort), (4, Step::Advance { stage: last_stage }), (5, Step::Pause { stage: last_stage })]
-    {
-        let mut next = publish(1, text());
-        if let Mutation::Publish { document, .. } = &mut next {
-            *document = Document::seal(Format::Json, version.to_string().into());
-        }
-        let advances = (1..last_stage).map(|stage| Step::Advance { stage });
-        let steps = advances.chain(Signal::ALL.map(Step::Verdict)).chain([end]);
-        mutations.push(next);
-        mutations.extend(steps.map(|step| Mutation::StepRollout {
-            environment: shop(),
-            version,
-            step,
-            reason: text(),
-        }));
-    }
-    let state =
-        store(mutations.into_iter().map(|mutation| Some(checked(text(), mutation).unwrap())).collect());
-    let stages = [2, 4, 5].map(|version| state.directory().rollout_of(&shop(), version).unwrap().stage());
-    assert_eq!(stages, [last_stage; 3]);
 }

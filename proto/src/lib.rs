@@ -61,7 +61,7 @@ mod meridian {
             generated!("meridian.admin.v2");
 
             /// The revision of this contract, for the field `needs` of a request.
-            pub const REVISION: u32 = 5;
+            pub const REVISION: u32 = 6;
 
             impl Advice {
                 pub fn new(fact: &str, remedies: &[Remedy]) -> Self {

@@ -740,6 +740,9 @@ pub struct ObjectAdditions {
     /// Revision 5. When an SDK last reported its use, as far as this node knows. 0: never.
     #[prost(uint64, tag = "12")]
     pub last_used_ms: u64,
+    /// Revision 6. The JSON of the safe value that the flag declares, cut after 2 KiB. Empty if it declares none.
+    #[prost(string, tag = "13")]
+    pub safe_value: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

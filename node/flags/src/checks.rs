@@ -57,8 +57,10 @@ fn objects(old: &Index, new: &Index, limits: &Limits) -> Comparison {
 /// `ids` are the removed objects that SDKs have asked for.
 pub fn in_use(ids: &[String]) -> Option<Finding> {
     (!ids.is_empty()).then(|| {
-        let text =
-            format!("SDKs asked in the last day for {}, which the document does not have", examples(ids));
+        let text = format!(
+            "this removes {}, which SDKs asked for in about the last hour: applications would get the default in their code",
+            examples(ids)
+        );
         Finding::warning(rule::CHANGE_IN_USE, text)
     })
 }

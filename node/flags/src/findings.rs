@@ -157,6 +157,7 @@ pub mod rule {
         UNLEASH_NESTED_DEPENDENCY = "unleash/nested-dependency";
         UNLEASH_OUT_OF_RANGE = "unleash/out-of-range";
         UNLEASH_UNKNOWN_KEY = "unleash/unknown-key";
+        UNLEASH_UNKNOWN_OPERATOR = "unleash/unknown-operator";
         UNLEASH_UNKNOWN_VALUE = "unleash/unknown-value";
         UNLEASH_WRONG_TYPE = "unleash/wrong-type";
     }

@@ -73,6 +73,7 @@ mod reference;
 mod regions;
 mod released;
 mod reload;
+mod removals;
 mod renewed_keys;
 mod reports;
 mod restart;

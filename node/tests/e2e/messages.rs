@@ -4,7 +4,7 @@ use std::fs;
 
 use serde_json::{Value, json};
 
-use crate::support::{CommandOutput, Fixture, http_post_with, until};
+use crate::support::{CommandOutput, Fixture};
 
 /// The script appends its input to `taken`, and fails while the file `down` exists.
 fn hand_over(at: &Fixture, project: &str) -> CommandOutput {
@@ -115,16 +115,4 @@ fn each_tail_of_an_unknown_project_warns() {
     {
         assert!(ran.code == 0 && ran.stderr.contains("no project mispselt"), "{ran:?}");
     }
-}
-
-#[test]
-fn deletion_warns_as_its_dry_run_does() {
-    let at = Fixture::empty("in-use");
-    at.run("flag create ENV cart --format unleash").ok();
-    at.run("flag create ENV other").ok();
-    let key = format!("authorization: {}", at.cluster.key(&at.environment));
-    let counts = json!({"appName": "shop", "bucket": {"toggles": {"cart": {"yes": 9, "no": 0}}}});
-    http_post_with(&at.cluster.http["solo"], "/api/client/metrics", &[&key], &counts.to_string()).unwrap();
-    until("the use is known", || at.run("flag delete ENV cart --dry-run").ok().contains("change/in-use"));
-    at.run("flag delete ENV cart").says(&["change/in-use", "cart: nobody → deleted"]);
 }

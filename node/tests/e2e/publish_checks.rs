@@ -69,3 +69,31 @@ fn checks_name_that_sdk_asked_for_is_in_use() {
     let refused = at.cluster.publish(&at.environment, "statsig", gates(&[("a", true)]), &[]);
     assert!(!refused.fails(5, &["gate/asked", "--accept in-use"]).contains("unused"));
 }
+
+#[test]
+fn unknown_operator_of_unleash_is_refused_by_every_way_of_writing() {
+    let feature = |name: &str, operator: &str| {
+        let constraints = json!([{"contextName": "country", "operator": operator, "values": ["DE"]}]);
+        json!({"name": name, "enabled": true, "strategies": [{"name": "default", "constraints": constraints}]})
+    };
+    let document = |features: &[Value]| json!({"version": 2, "features": features});
+    let at = Fixture::empty("operators");
+    let refuses_both = || {
+        let broken = feature("a", "ONE_OF");
+        let refused = ["ONE_OF", "NOT_IN", "--accept"];
+        at.admin
+            .with_file("flag set ENV FILE --format unleash", &json!({"feature/a": broken}))
+            .fails(5, &refused);
+        at.admin.with_file("publish ENV FILE --format unleash", &document(&[broken])).fails(5, &refused);
+    };
+    refuses_both();
+    at.admin.with_file("publish ENV FILE --format unleash", &document(&[feature("a", "IN")])).ok();
+    refuses_both();
+    let segment =
+        json!({"id": 1, "constraints": [{"contextName": "country", "operator": "in", "values": ["DE"]}]});
+    at.admin.with_file("flag set ENV FILE", &json!({"segment/1": segment})).fails(5, &["write \"IN\""]);
+
+    // A constraint that is stored blocks no other change.
+    at.admin.with_file("publish ENV FILE --accept fault", &document(&[feature("a", "ONE_OF")])).ok();
+    at.admin.with_file("publish ENV FILE", &document(&[feature("b", "IN"), feature("a", "ONE_OF")])).ok();
+}

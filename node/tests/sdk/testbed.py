@@ -83,7 +83,7 @@ class Matrix:
         if project.has_id_list:
             (self.directory / "list").write_text("\n".join(LISTED))
             self.node.meridian("list", "add", environment.name, ID_LIST, str(self.directory / "list"))
-        accept = [] if project.asked else ["--accept", "unknown-evaluator"]
+        accept = [] if project.asked else ["--accept", "unknown-evaluator,fault"]
         self.node.publish(environment.name, project.document, project.format, *accept)
         return environment
 

@@ -26,7 +26,7 @@ pub enum Accept {
     Reference,
     /// It breaks a flag, for example with an unknown operator or a value of another type.
     Fault,
-    /// It removes an object that SDKs asked for in the last day.
+    /// It removes a flag that SDKs asked for in the last hour.
     InUse,
     /// It removes more than half of an ID list. [`Accept::Removed`] includes this.
     Removal,
@@ -67,7 +67,7 @@ impl Accept {
 
     /// Whether only a rollout policy refuses this.
     pub fn is_ordinary_work(self) -> bool {
-        matches!(self, Self::Size | Self::Changed | Self::InUse)
+        matches!(self, Self::Size | Self::Changed)
     }
 
     /// Whether this needs a reason under a rollout policy.

@@ -4,13 +4,13 @@ use meridian_flags::checks::{self, Checked, Maker, Rules};
 use meridian_flags::findings::{Finding, Severity};
 use meridian_flags::formats::change::{self, Content};
 use meridian_flags::stops::removed_safe_values;
-use meridian_model::queue::plan::DAY_MS;
-use meridian_model::{Document, EnvironmentRef, Release};
+use meridian_model::queue::plan::{DAY_MS, HOUR_MS};
+use meridian_model::{Document, EnvironmentRef, Release, Version};
 
 use super::attempt::Attempt;
 use super::targets::Keys;
 use super::validation::id_lists;
-use super::{Kind, Mode, WriteError, schemas};
+use super::{Kind, WriteError, schemas};
 use crate::usage::{Evidence, Verdict, is_flag};
 
 /// A document that is to replace another.
@@ -20,6 +20,20 @@ pub(super) struct Candidate<'a> {
     pub(super) content: Content,
     /// False if it cannot have a new fault.
     pub(super) has_faults: bool,
+    /// Whether it is a file that only goes back to a recent version, as a revert in git does.
+    pub(super) is_return: bool,
+}
+
+/// Whether one of these documents was the newest version at some time of the last day.
+pub(super) fn was_recent(attempt: &Attempt<'_>, documents: [&Document; 2]) -> bool {
+    for release in attempt.directory.releases(&attempt.write.at, 0..Version::MAX).rev() {
+        if documents.iter().any(|document| document.digest == release.digest) {
+            return true;
+        } else if release.time_ms + DAY_MS < attempt.now_ms {
+            break;
+        }
+    }
+    false
 }
 
 /// The release that a whole document is compared with. `None` for a version conflict, which takes precedence.
@@ -55,10 +69,7 @@ pub(super) async fn check(
             // A payload's growth says nothing new then.
             found.retain(|finding| findings.iter().all(|known| known.rule != finding.rule));
             findings.extend(found);
-            // A silent node delays the receipt, so an ordinary publish does not ask.
-            let asks =
-                rules.policy.is_some() || write.options.mode != Mode::Commit || write.deletes_objects();
-            if asks && !removed.is_empty() {
+            if !removed.is_empty() && rules.maker.is_author() && !new.is_return {
                 findings.extend(Box::pin(check_use(attempt, old, removed, rules)).await?);
             }
         }
@@ -67,11 +78,11 @@ pub(super) async fn check(
     Ok(findings)
 }
 
-/// Objects to the removal of flags that were used in the last day. Missing evidence is only a warning.
+/// Objects to the removal of flags that were used in the last hour. Missing evidence is only a warning.
 async fn check_use(
     attempt: &Attempt<'_>,
     old: &Release,
-    removed: Vec<String>,
+    mut removed: Vec<String>,
     rules: Rules,
 ) -> Result<Vec<Finding>, WriteError> {
     let Attempt { directory, documents, write, now_ms, .. } = *attempt;
@@ -79,12 +90,18 @@ async fn check_use(
     if keys.is_empty() || !old.format.has_flags() {
         return Ok(Vec::new());
     }
-    let (Ok(index), Some(gathered)) = (documents.index_of(old).await?, documents.gather_usage().await) else {
+    let Ok(index) = documents.index_of(old).await? else { return Ok(Vec::new()) };
+    // A silent node delays the answer, so the removal of a segment does not ask.
+    removed.retain(|id| index.get(id).is_some_and(is_flag));
+    if removed.is_empty() {
+        return Ok(Vec::new());
+    }
+    let Some(gathered) = documents.gather_usage().await else {
         return Ok(vec![checks::no_evidence(&removed, "the record of use cannot be read")]);
     };
     let work = move || {
-        let evidence = Evidence::new(&index, &gathered, &keys, now_ms.saturating_sub(DAY_MS));
-        let flags = removed.iter().filter_map(|id| index.get(id)).filter(|object| is_flag(object));
+        let evidence = Evidence::new(&index, &gathered, &keys, now_ms.saturating_sub(HOUR_MS));
+        let flags = removed.iter().filter_map(|id| index.get(id));
         let judged: Vec<_> = flags.map(|object| (object.id.to_string(), evidence.judge(object))).collect();
         let with = |verdict| judged.iter().filter(move |(_, it)| it.verdict == verdict);
         let ids = |verdict| with(verdict).map(|(id, _)| id.clone()).collect::<Vec<_>>();
@@ -100,7 +117,7 @@ async fn check_use(
     documents.run(work).await
 }
 
-/// The findings about a first version with these warnings.
+/// The findings about the first version in a format, which has these warnings.
 pub(super) fn check_first(attempt: &Attempt<'_>, warnings: &[Finding]) -> Vec<Finding> {
     rules(attempt, true).check_first(warnings)
 }

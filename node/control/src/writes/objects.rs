@@ -24,7 +24,7 @@ use self::derive::derive;
 use self::message::message;
 use self::pins::object_facts;
 use super::attempt::{Attempt, Prepared};
-use super::checks::{Candidate, check, refuse_unaccepted};
+use super::checks::{Candidate, check, check_first, refuse_unaccepted};
 use super::faults::Written;
 use super::log::gap_before;
 use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
@@ -213,13 +213,17 @@ async fn check_draft(
     if !attempt.queued.is_empty() {
         return Ok(Vec::new());
     }
-    let mut all = Vec::new();
+    let mut all = if bases.newest.is_none() { check_first(attempt, &draft.warnings) } else { Vec::new() };
     for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
         attempt.documents.add_index(&edited.document, edited.new.clone());
         let is_filled = edited.new.objects().iter().any(|object| object.of_type.is_evaluated());
         let content = if is_filled { Content::Filled } else { Content::Empty };
-        let candidate =
-            Candidate { document: &edited.document, content, has_faults: !draft.warnings.is_empty() };
+        let candidate = Candidate {
+            document: &edited.document,
+            content,
+            has_faults: !draft.warnings.is_empty(),
+            is_return: false,
+        };
         let mut findings = check(attempt, old, candidate).await?;
         if draft.settled.is_some() {
             for finding in &mut findings {

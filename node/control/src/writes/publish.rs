@@ -12,7 +12,7 @@ use meridian_replication::Committed;
 
 use super::attempt::{Attempt, Prepared};
 use super::changes::describe_document;
-use super::checks::{Candidate, base, check, check_first, refuse_unaccepted};
+use super::checks::{Candidate, base, check, check_first, refuse_unaccepted, was_recent};
 use super::error::and_more;
 use super::faults::Written;
 use super::log::{Log, gap_before};
@@ -75,15 +75,18 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     }
 
     // The checks. The running rollout's document has passed them when that began.
-    let candidate = Candidate { document: &document, content: valid.content, has_faults: valid.has_faults };
+    let is_return = was_recent(attempt, [&valid.document, &document]);
+    let candidate =
+        Candidate { document: &document, content: valid.content, has_faults: valid.has_faults, is_return };
     let served = attempt.served_already(&document);
     let mut warnings = Vec::new();
     if served.is_none() && !is_repeat {
         // The comparison comes first, because it derives the new index from the old one, which is much faster.
         if let Some(old) = base(attempt) {
             warnings = check(attempt, old, candidate).await?;
-        } else if valid.has_faults && attempt.directory.head(at) == 0 {
-            warnings = check_first(attempt, &valid.warnings);
+        }
+        if valid.has_faults && directory.settled(at).is_none_or(|old| old.format != document.format) {
+            warnings.extend(check_first(attempt, &valid.warnings));
         }
         must_be_stoppable(attempt, &document).await?;
         if valid.has_stop_records {

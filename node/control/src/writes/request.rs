@@ -8,8 +8,8 @@ use meridian_flags::formats::change::Accepted;
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::{Origin, SchemaChange};
 use meridian_model::id_list::{IdHashes, IdListName};
+use meridian_model::queue::ObjectChange;
 use meridian_model::queue::plan::{Ramp, Step};
-use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::rollout::{self, Overrides, Signal};
 use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
 use meridian_serve::auth::{Addresses, Operator};
@@ -297,10 +297,6 @@ impl Write {
     /// Whether it only restores objects as they were in earlier versions.
     pub(super) fn only_rolls_back(&self) -> bool {
         matches!(&self.what, What::Objects { changes, .. } if changes.iter().all(|named| matches!(named.change, ObjectChange::AsInVersion(_))))
-    }
-
-    pub(super) fn deletes_objects(&self) -> bool {
-        matches!(&self.what, What::Objects { changes, .. } if changes.iter().any(|it| it.change.intent() == Intent::Delete))
     }
 
     /// Refuses a malformed write, and an option that it would ignore.

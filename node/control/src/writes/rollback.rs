@@ -299,7 +299,12 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
     kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
     receipt.warnings.extend(bounds.warning(kept.as_ref().unwrap_or(&document)));
     let content = attempt.documents.content(&target).await?;
-    let candidate = Candidate { document: kept.as_ref().unwrap_or(&document), content, has_faults: false };
+    let candidate = Candidate {
+        document: kept.as_ref().unwrap_or(&document),
+        content,
+        has_faults: false,
+        is_return: true,
+    };
     let mut warnings = check_rollback(attempt, candidate).await?;
     for finding in warnings.iter_mut().filter(|it| may_change_format && it.rule == rule::CHANGE_FORMAT) {
         finding.severity = Severity::Warning;

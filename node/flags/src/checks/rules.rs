@@ -23,6 +23,13 @@ pub enum Maker {
     Mirror,
 }
 
+impl Maker {
+    /// Whether the document is somebody's new work, and not one that has been served before.
+    pub fn is_author(self) -> bool {
+        matches!(self, Self::File | Self::Edit)
+    }
+}
+
 #[derive(Clone, Debug)]
 pub struct Rules {
     pub maker: Maker,
@@ -66,7 +73,7 @@ impl Rules {
             });
         }
         let types = changed_types(old, new);
-        if new.format().has_flags() && matches!(self.maker, Maker::File | Maker::Edit) {
+        if new.format().has_flags() && self.maker.is_author() {
             findings.extend(missing_lists(old, new, &self.id_lists));
             // Typed SDKs give the application's default for a value of another type.
             findings.extend(types.iter().map(as_fault));
@@ -80,11 +87,11 @@ impl Rules {
         Checked { findings: findings.into_iter().map(|finding| self.judge(finding)).collect(), removed }
     }
 
-    /// A first version may have faults, because it imports what a vendor serves. But this one lets excluded users in
-    /// without any error in an SDK.
+    /// The first version in a format may have faults, because it imports what a vendor serves. But these two give users
+    /// the wrong value without any error in an SDK.
     pub fn check_first(&self, warnings: &[Finding]) -> Vec<Finding> {
-        let faults =
-            warnings.iter().filter(|it| it.rule == rule::FLAGD_NUMBER_AS_ID && self.maker == Maker::File);
+        const SILENT: [&str; 2] = [rule::FLAGD_NUMBER_AS_ID, rule::UNLEASH_UNKNOWN_OPERATOR];
+        let faults = warnings.iter().filter(|it| self.maker.is_author() && SILENT.contains(&it.rule));
         faults.map(|fault| self.judge(as_fault(fault))).collect()
     }
 
@@ -92,7 +99,7 @@ impl Rules {
     pub fn judge(&self, finding: Finding) -> Finding {
         let always_refuses = match finding.rule {
             rule::CHANGE_TYPE | rule::STOP_SAFE_VALUE => return finding,
-            rule::CHANGE_FAULT => true,
+            rule::CHANGE_FAULT | rule::CHANGE_IN_USE => true,
             rule::CHANGE_REFERENCE => self.maker != Maker::Mirror,
             rule::CHANGE_REMOVED | rule::CHANGE_BLANK => self.maker == Maker::File,
             _ => false,

@@ -135,6 +135,17 @@ pub(super) fn check_constraints(owner: &Members<'_>, path: &Path<'_>, findings: 
             }
         }
         let Some(operator) = find(&constraint, "operator").and_then(Node::string) else { continue };
+        if !OPERATORS_WITH_VALUES.contains(&&*operator) && !OPERATORS_WITH_VALUE.contains(&&*operator) {
+            let advice = match meant(&operator, operators()) {
+                Some(name) => format!("\"{name}\""),
+                None => format!("one of {}", Vec::from_iter(operators()).join(", ")),
+            };
+            let text = format_args!(
+                "SDKs do not know the operator {}, so no user meets this constraint: write {advice}",
+                Quoted(&operator)
+            );
+            findings.fault(rule::UNLEASH_UNKNOWN_OPERATOR, &path.key("operator"), text);
+        }
         let is_filled =
             |key| given(&constraint, key).is_some_and(|value| !value.is_empty() && !value.is_false());
         let ignored = match &*operator {

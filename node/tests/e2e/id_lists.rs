@@ -116,6 +116,27 @@ fn id_list_restored_from_backup_is_a_newer_file() {
 }
 
 #[test]
+fn long_id_list_is_backed_up_with_its_pin_and_waits_for_older_nodes() {
+    let mut lost = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "9")]);
+    lost.meridian(&["project", "create", "shop"]).ok();
+    lost.meridian(&["env", "create", "shop/live"]).ok();
+    let ids = file((0..10_000).map(|number| format!("user-{number}\n")).collect::<String>());
+    let add = ["list", "add", "shop/live", "beta", ids.path().to_str().unwrap()];
+    lost.meridian(&add).fails(1, &["state version 10", "max_state_version"]);
+    change(&lost, "add", "ann");
+    assert!(lost.nodes[0].stop().success());
+    lost.nodes[0].start_ready();
+    lost.meridian(&add).ok();
+
+    let (mut restored, files) = (ManualCluster::new(1), tempfile::tempdir().unwrap());
+    let backup = files.path().join("backup").to_str().unwrap().to_owned();
+    lost.meridian(&["backup", &backup]).ok();
+    meridian(&["restore", &backup, "--config", restored.nodes[0].config.to_str().unwrap()]).ok();
+    restored.nodes[0].start_ready();
+    restored.meridian(&["pin", "list", "shop/live"]).says(&["10000 ids added"]);
+}
+
+#[test]
 fn id_list_that_a_rule_names_is_a_warning_until_it_exists() {
     const WARNING: &str = r#"list "blocked" does not exist: every user meets this condition"#;
     let (cluster, configs) = (shared(), tempfile::tempdir().unwrap());

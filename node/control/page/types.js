@@ -65,6 +65,7 @@
  * @property {boolean | null} enabled Null if the object has no switch.
  * @property {boolean} stopped
  * @property {boolean} needs_stop_value
+ * @property {string | null} safe_value The JSON that it declares as safe.
  * @property {number} [last_used_ms]
  * @property {string | null} fault Why nodes cannot evaluate it.
  * @property {boolean | null} elsewhere The switch in the regions that a rollout has not reached, if it differs.
@@ -117,7 +118,8 @@
 /**
  * The page keeps a share that is no number as it was typed, and never sends it.
  * @typedef {{share: number | string, gives: string}} Part
- * @typedef {Part & {id?: string, conditions: Condition[], also?: Part[], custom?: string | null, sentence?: string, group_share?: number}} Rule
+ * @typedef {{name: string, weight: number, payload?: {type: string, value: string}}} WeightedVariant
+ * @typedef {Part & {id?: string, conditions: Condition[], also?: Part[], variants?: WeightedVariant[], custom?: string | null, sentence?: string, group_share?: number}} Rule
  */
 
 /**

@@ -9,6 +9,7 @@ mod contradictions;
 mod copy;
 mod named_users;
 mod resolve;
+mod split;
 mod values;
 mod warnings;
 mod words;
@@ -19,6 +20,7 @@ use serde::Serialize;
 pub use adjust::Adjustment;
 pub use check::{Problem, Refused};
 pub use copy::{Copied, adopt, alike, copy, counterpart, with_booleans_of, with_percentages_of};
+pub use split::TypedPart;
 pub use values::Typed;
 pub(crate) use warnings::warnings;
 
@@ -34,7 +36,9 @@ use crate::objects::Values;
 use crate::objects::{self, Id, Index, ObjectError, SAFE_VALUE, Type, stop};
 use crate::rule_model::grammar::{self, Grammar, Source, Writing};
 use crate::rule_model::vocabulary::Vocabulary;
-use crate::rule_model::{Abilities, Condition, Flag, Kind, Reach, Rule, State, Test, ValueType, countries};
+use crate::rule_model::{
+    Abilities, Condition, Flag, Kind, Reach, Rule, State, Test, ValueType, Variant, countries,
+};
 use crate::stops::{self, without_record};
 
 /// The shared conditions that [`brief`] reads for one object. Thousands of objects may share a long one.
@@ -121,7 +125,11 @@ pub fn only_value(index: &Index, id: &str) -> Option<String> {
                 .all(|part| part.share == 0.0 || Some(&part.gives) == flag.otherwise.as_ref())
     };
     let is_one = match flag.reach {
-        Some(reach) => reach != Reach::Some,
+        Some(Reach::Everybody) => {
+            let mut given = rules.filter(|rule| rule.share > 0.0).map(Rule::variants);
+            given.next().is_none_or(|first| first.len() < 2 && given.all(|other| other == first))
+        }
+        Some(reach) => reach == Reach::Nobody,
         None => {
             flag.facts.caveat.is_empty()
                 && flag.facts.headline.is_none()
@@ -191,19 +199,30 @@ pub fn blank(index: &Index, name: &str, kind: Kind, value_type: ValueType) -> Re
     Ok(flag)
 }
 
-/// Completes a new flag. Unless it is a boolean, its default is its safe value, so that it can always be stopped.
+/// Completes a new flag, whose safe value may be the name of a variant in every format.
+///
+/// The first of several named variants is safe unless the author says otherwise. The first value of a setting is not, because
+/// it may be that of staging, or be long out of date when an incident comes.
 pub(crate) fn as_new(index: &Index, mut flag: Flag) -> Result<Flag, Refused> {
     let grammar = grammar(index)?;
-    if flag.value_type == ValueType::Boolean {
-        return Ok(flag);
-    }
-    if !grammar.abilities.names_variants && flag.variants.iter().any(|variant| !flag.uses(&variant.name)) {
+    let is_named = |it: &Variant| !it.name.starts_with(values::UNNAMED) && it.name != "default";
+    let safe = match &flag.safe_value {
+        Some(json) => serde_json::from_str(json).ok().filter(|name: &String| flag.value(name).is_some()),
+        None if flag.value_type != ValueType::Boolean && flag.variants.iter().any(is_named) => {
+            flag.otherwise.clone().or_else(|| Some(flag.variants.first()?.name.clone()))
+        }
+        None => None,
+    };
+    let is_lost = |it: &Variant| !flag.uses(&it.name) && Some(&it.name) != safe.as_ref();
+    if flag.value_type != ValueType::Boolean
+        && !grammar.abilities.names_variants
+        && flag.variants.iter().any(is_lost)
+    {
         let text = "this format stores only the values that users get: give each a rule, as with --share or --when, or leave it out";
         return Err(Refused::at("variants", text.to_owned()));
     }
-    if flag.safe_value.as_deref().is_none_or(|json| json.trim().is_empty()) {
-        let default = flag.otherwise.as_ref().or(flag.variants.first().map(|first| &first.name));
-        flag.safe_value = default.and_then(|variant| values::as_safe_value(grammar, &flag, variant));
+    if let Some(variant) = safe {
+        flag.safe_value = values::as_safe_value(grammar, &flag, &variant);
     }
     Ok(flag)
 }

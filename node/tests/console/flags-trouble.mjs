@@ -345,6 +345,34 @@ async function resumes({ page, meridian, put, step, open, control, press, sees, 
   await publish(4);
   const { greeting } = (await served("web/banks")).flags;
   assert.equal(greeting.variants[greeting.meridianSafeValue], "hello");
+  await open("web/banks");
+  await sees('Safe value: "hello"', control("table", "Flags"));
+
+  step("a new flag has no safe value unless one is typed");
+  await press("New flag");
+  await control("textbox", "Name").fill("farewell");
+  await control("radio", "Text").check();
+  await press("Create flag");
+  await press("Review and publish");
+  await publish(5);
+  assert.equal((await served("web/banks")).flags.farewell.meridianSafeValue, undefined);
+
+  step("a rule of Unleash shows its variants, and can give one of them");
+  await meridian("env", "create", "web/sales");
+  const variants = ["spring", "summer"].map((name) => ({ name, weight: 500, payload: { type: "string", value: `${name} sale` } }));
+  const strategies = [{ name: "flexibleRollout", parameters: { rollout: "20", groupId: "sale" }, variants }];
+  await put("web/sales", "unleash", JSON.stringify({ version: 2, features: [{ name: "sale", enabled: true, strategies }] }));
+  await open("web/sales", { id: "feature/sale" });
+  await sees('also get variants spring ("spring sale") for 50 %');
+  await control("combobox", "Variants").selectOption({ label: "summer: summer sale" });
+  await inspect("flags-variants");
+  await press("Review and publish");
+  await publish(2);
+  const [given] = (await served("web/sales")).features[0].strategies;
+  assert.deepEqual(given.variants, [
+    { ...variants[1], weight: 1000, stickiness: "default" },
+    { ...variants[0], weight: 0 },
+  ]);
 
   step("the page names git as the owner, offers the text to commit, and stops a nested flag");
   await mkdir(`${process.env.WORK}/configs/web`, { recursive: true });

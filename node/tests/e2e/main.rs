@@ -88,6 +88,7 @@ mod schemas;
 mod scopes;
 mod scripted_nodes;
 mod secrets;
+mod settings;
 mod shares;
 mod sign_in;
 mod staleness;

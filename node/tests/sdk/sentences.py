@@ -85,7 +85,7 @@ class Reader:
 
     def rule(self, sentence):
         """Whether the rule is for a user, its shares with their values, and whether the other users go on."""
-        sentence = sentence.removesuffix(" No user gets this far.").removesuffix(".")
+        sentence = sentence.removesuffix(" No user gets this far.").partition(" Users who get on also get ")[0].removesuffix(".")
         sentence = re.sub(r" \(by \S+\)$", "", sentence)
         clauses, result = re.fullmatch(
             r"(?:If (.*?), )?((?:the user|Everybody) (?:gets |is in the segment).*|[\d.]+ % get .*)", sentence

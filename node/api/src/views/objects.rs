@@ -32,6 +32,8 @@ pub struct Additions {
     pub description: String,
     pub stopped: bool,
     pub needs_stop_value: bool,
+    /// The JSON that the flag declares as safe.
+    pub safe_value: Option<String>,
     /// Why nodes cannot evaluate it.
     pub fault: Option<String>,
     pub last_change: Option<Entry>,
@@ -64,6 +66,7 @@ impl Object {
             description: additions.description,
             stopped: additions.stopped,
             needs_stop_value: additions.needs_stop_value,
+            safe_value: Some(additions.safe_value).filter(|json| !json.is_empty()),
             fault: Some(additions.fault).filter(|fault| !fault.is_empty()),
             last_change: additions.last_change.map(Entry::from),
             last_used_ms: Some(additions.last_used_ms).filter(|time_ms| *time_ms > 0),

@@ -70,7 +70,7 @@ export function openCreate(page, kind) {
     });
     return h("div", { class: "holder" }, h("label", { class: "field" }, label, input));
   };
-  const safeValue = field("safe_value", "Safe value", "What all users get when it is stopped");
+  const safeValue = field("safe_value", "Safe value", "Optional: what all users get when it is stopped");
   const formats = session.facts.formats.map(({ name }) => ({ value: name, label: name }));
   const refusal = h("div");
   const chooseFormat = (/** @type {string} */ format) => {
@@ -146,10 +146,7 @@ async function checked(environment, kind, typed, abilities) {
     .split(",")
     .map((target) => target.trim())
     .filter(Boolean);
-  // The node refuses a segment without members, so the check of the name gets an example member. The form leaves it out.
-  const member = { ...blankCondition(abilities, abilities.attributes[0]), values: ["example"] };
-  const rules = kind === "segment" ? [{ conditions: [member], share: 100, gives: "on" }] : [];
-  const asked = /** @type {Model} */ ({ kind, value_type: typed.value_type, description: typed.description.trim(), targets, rules });
+  const asked = /** @type {Model} */ ({ kind, value_type: typed.value_type, description: typed.description.trim(), targets });
   const change = { id: name, name, role: kind, version: release?.version ?? 0, format: release ? undefined : typed.format };
   const { changed } = await environment.dryRun([{ ...change, edit: { kind: "create", model: asked } }], {
     queue: true,
@@ -167,7 +164,8 @@ async function checked(environment, kind, typed, abilities) {
       findings: [{ field: "name", message: `publish or discard ${drafted.name} first, which is among your changes` }],
     });
   }
-  member.values = [];
+  // The form of a segment begins with a list of ids to fill in.
+  const rules = kind === "segment" ? [{ conditions: [blankCondition(abilities, abilities.attributes[0])], share: 100, gives: "on" }] : [];
   return {
     ...change,
     id,

@@ -11,6 +11,7 @@ import { isPlainFlag } from "./kinds.js";
 import { ownerNotice } from "./owner.js";
 import { openReview } from "./review.js";
 import { rulesForm } from "./rules.js";
+import { safeValueNote } from "./safe-value.js";
 import { Subject } from "./subject.js";
 import { trialPanel } from "./trial.js";
 
@@ -127,6 +128,7 @@ function heading(page, subject) {
           change && tag(action(change), "odd"),
         ),
         object?.description && h("p", { class: "empty" }, object.description),
+        object && safeValueNote(object),
       ),
       h(
         "div",

@@ -11,6 +11,7 @@ import { isPlainFlag, tabsOf } from "./kinds.js";
 import { underWayNote } from "./rollout.js";
 import { ownerNotice } from "./owner.js";
 import { openReview } from "./review.js";
+import { safeValueNote } from "./safe-value.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Page, Row} from "../types.js" */
@@ -309,6 +310,7 @@ function cells(page, row, hasKind) {
       "td",
       { role: "cell" },
       row.summary ? audience(row) : h("span", { class: "empty" }, "–"),
+      safeValueNote(row),
       row.fault && h("small", { class: "odd", title: row.fault }, row.fault),
       byRegion || (!isStopped && underWayNote(watch.rollout, id)),
       pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),

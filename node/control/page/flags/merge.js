@@ -76,6 +76,7 @@ class Merge {
     return {
       ...theirs,
       ...parts,
+      variants: this.field(`the variants of ${name}`, base.variants, mine.variants, theirs.variants),
       conditions: this.field(`the conditions of ${name}`, base.conditions, mine.conditions, theirs.conditions),
     };
   }

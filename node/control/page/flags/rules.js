@@ -5,6 +5,7 @@ import { action, shareOf, UNNUMBERED } from "./changes.js";
 import { blankCondition, conditionLine, customPart } from "./condition.js";
 import { detailsPanel, variantOptions } from "./details.js";
 import { button, byKey, failure, h, icon, iconButton, redraw, select, showProblems } from "../html.js";
+import { variantsLine } from "./variants.js";
 
 /** @import {Subject} from "./subject.js" */
 /** @import {Abilities, Model, Page, Part, Rule} from "../types.js" */
@@ -12,6 +13,7 @@ import { button, byKey, failure, h, icon, iconButton, redraw, select, showProble
 /**
  * @typedef {object} Form
  * @property {Model} model The controls change it in place.
+ * @property {Rule[]} storedRules
  * @property {Abilities} abilities
  * @property {{value: string, label: string}[]} segments
  * @property {<T extends object>(part: T, fields: Partial<T>) => void} save Changes a part of the model, and leaves the controls alone.
@@ -59,6 +61,7 @@ export async function rulesForm({ environment, session, watch }, subject) {
     /** @type {Form} */
     const form = {
       model,
+      storedRules: subject.object?.rules?.rules ?? [],
       abilities,
       segments,
       save: (part, values) => {
@@ -181,6 +184,7 @@ function ruleCard(form, rule, index) {
     : [
         partLine(form, rule, path),
         ...(rule.also ?? []).map((part, at) => partLine(form, part, `${path}.also[${at}]`, () => rule.also?.splice(at, 1))),
+        variantsLine(form, rule, path),
       ];
   const canSplit = abilities.splits && !rule.custom && model.variants.length > 2;
   return h(

@@ -1,4 +1,4 @@
-// Asks which value a stop gives, for a flag that is not an ordinary boolean.
+// Shows and asks which value a stop gives, for a flag that is not an ordinary boolean.
 
 import { h, select } from "../html.js";
 
@@ -12,11 +12,16 @@ const MAX_LABEL_CHARS = 60;
 /** The name of the value that a new flag gets as its safe one. */
 const NAME = "safe";
 
+/** @type {(text: string) => string} */
+const cut = (text) => (text.length > MAX_LABEL_CHARS ? `${text.slice(0, MAX_LABEL_CHARS)}…` : text);
+
 /** @type {(variant: Model["variants"][0], hasNames: boolean) => string} */
-function label({ name, value }, hasNames) {
-  const text = hasNames ? `${name}: ${value}` : value;
-  return text.length > MAX_LABEL_CHARS ? `${text.slice(0, MAX_LABEL_CHARS)}…` : text;
-}
+const label = ({ name, value }, hasNames) => cut(hasNames ? `${name}: ${value}` : value);
+
+/** Shows the safe value that a flag declares, so that people notice one that is out of date.
+ * @type {(flag: {safe_value: string | null}) => HTMLElement | false} */
+export const safeValueNote = ({ safe_value }) =>
+  Boolean(safe_value) && h("small", { title: safe_value }, "Safe value: ", h("bdi", {}, cut(safe_value ?? "")));
 
 /**
  * The field of a review. `isNeeded` says that the flag has no known safe value.
@@ -53,10 +58,10 @@ export function safeValueField({ model, abilities, save }) {
   return h("div", { class: "holder" }, h("label", { class: "field" }, "Safe value, served while stopped", control));
 }
 
-/** A new flag that starts with its safe value.
+/** A new flag that starts with its safe value. It has none unless one is typed, whatever values it gets later.
  * @type {(model: Model, typed: string, abilities: Abilities) => Model} */
 export function withSafeValue(model, typed, abilities) {
-  if (model.value_type === "boolean" || typed.trim() === "") return model;
+  if (model.value_type === "boolean" || typed.trim() === "") return { ...model, safe_value: "" };
   const value = model.value_type === "text" ? JSON.stringify(typed) : typed.trim();
   const name = abilities.names_variants ? NAME : model.variants[0].name;
   return { ...model, variants: [{ name, value }], otherwise: name, safe_value: abilities.names_variants ? JSON.stringify(name) : value };

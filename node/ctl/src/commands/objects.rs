@@ -61,7 +61,7 @@ pub enum ObjectCommand {
     #[command(after_help = examples!(
         "meridian flag create shop/staging checkout --when country=DE --share 10",
         "meridian flag create shop/live invoices --share 30 --by company",
-        "meridian flag create shop/live limit --value 100",
+        "meridian flag create shop/live limit --value 100 --safe-value 50",
         "meridian flag create shop/live bank --variants old=acme,new=fast"
     ))]
     Create(create::Create),

@@ -1,12 +1,10 @@
 //! Proves from two sets of rules that each user keeps their value or gets the safe one.
 
-use std::collections::HashSet;
-
 use crate::formats::dialect;
 use crate::json::Node;
 use crate::json::text::canonical;
 use crate::objects::Index;
-use crate::rule_model::{Condition, Flag, Operator, Rule, Test};
+use crate::rule_model::{Condition, Flag, Rule};
 
 /// Finer than the shares of each format.
 const BUCKETS: u32 = 1_000_000;
@@ -148,20 +146,5 @@ fn spans(flag: &Flag, rule: &Rule, seed: &str) -> Vec<Span> {
 }
 
 fn implies(narrow: &Condition, wide: &Condition) -> bool {
-    let is_subset = |some: &[String], all: &[String]| {
-        let all: HashSet<_> = all.iter().collect();
-        some.iter().all(|value| all.contains(value))
-    };
-    match (&narrow.test, &wide.test) {
-        _ if narrow.holds_if_missing != wide.holds_if_missing => false,
-        (
-            Test::Attribute { attribute, operator, values, case },
-            Test::Attribute { attribute: name, operator: comparison, values: others, case: other_case },
-        ) if (attribute, operator, case) == (name, comparison, other_case) => match operator {
-            Operator::IsOneOf => is_subset(values, others),
-            Operator::IsNoneOf => is_subset(others, values),
-            _ => values == others,
-        },
-        (narrow, wide) => narrow == wide,
-    }
+    narrow.holds_if_missing == wide.holds_if_missing && narrow.test.implies(&wide.test)
 }

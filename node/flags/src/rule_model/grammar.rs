@@ -43,7 +43,7 @@ pub(crate) struct Grammar {
     pub(crate) fits: fn(Takes, &str) -> bool,
     /// Takes the stored flag and the wanted one. Gives the same results by rules that this format should hold.
     pub(crate) restate: fn(&Flag, Flag) -> Flag,
-    /// Whether a segment cannot be stored without a condition.
+    /// Whether a segment is stored as mere conditions.
     pub(crate) segment_needs_condition: bool,
     /// Whether a list of texts matches in any case, unless its condition says otherwise.
     pub(crate) ignores_case: bool,
@@ -68,6 +68,9 @@ pub struct Abilities {
     pub describes_segments: bool,
     /// Whether a rule may have several parts.
     pub splits: bool,
+    /// Whether a rule may give variants together with on.
+    #[serde(skip)]
+    pub weighs_variants: bool,
     /// Whether the format stores variants by name. If not, it has only the values that its rules give.
     pub names_variants: bool,
     /// If not, each rule gives on, and all other users get off.
@@ -147,12 +150,20 @@ pub(crate) struct Pair<'a> {
 impl<'a> Writing<'a> {
     pub(crate) fn new(text: &'a str, old: &'a Flag, new: &'a Flag, seed: &'a str) -> Self {
         let mut unused: HashMap<_, _> = old.rules.iter().map(|rule| &rule.id).zip(0..).collect();
-        // Of two rules with one id, the second is new, so that it gets its own salt.
+        // Of two rules with one id, the second is new, so that it gets its own id.
         let pair = |new: &'a Rule| {
             let old_position: Option<usize> = unused.remove(&new.id);
             Pair { new, old: old_position.map(|position| &old.rules[position]), old_position }
         };
         Self { node: Node::of(text), old, new, rules: new.rules.iter().map(pair).collect(), seed }
+    }
+
+    /// The seed for a new rule, so that a larger share takes the flag from nobody. It is that of the stored rule which divides
+    /// the same users now, or else that of another one. `seed` has none for a rule that goes by another unit.
+    pub(crate) fn shared_seed<T>(&self, new: &Rule, seed: impl Fn(&'a Rule) -> Option<T>) -> Option<T> {
+        let mut stored: Vec<_> = self.old.rules.iter().collect();
+        stored.sort_by_cached_key(|rule| (!rule.is_partial(), !rule.covers(new)));
+        stored.into_iter().find_map(seed)
     }
 
     /// The change of the description, for [`set`].

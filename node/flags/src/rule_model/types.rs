@@ -1,8 +1,11 @@
 //! The model of rules. Its JSON is what the console edits. Only reading fills the fields that are marked as derived.
 
+use std::collections::HashSet;
+
 use serde::{Deserialize, Serialize};
 
-use super::Operator;
+use super::weighted::Stock;
+use super::{Operator, WeightedVariant};
 use crate::objects::stop::ADDED_VARIANT;
 
 pub(crate) const ON: &str = "on";
@@ -61,6 +64,7 @@ pub struct Facts {
     pub(crate) hides_default: bool,
     /// Canonical JSON of the members that change results, and that the model lacks.
     pub(crate) detail: String,
+    pub(crate) stock: Stock,
 }
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
@@ -123,6 +127,10 @@ pub struct Rule {
     pub gives: String,
     /// The further parts of a split.
     pub also: Vec<Part>,
+    /// What its users get together with on. If this is `None`, a stored rule keeps its variants, and a new rule gets those
+    /// of the flag's other rules.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub variants: Option<Vec<WeightedVariant>>,
     /// The format's JSON, which stands instead of `share`, `gives` and `also`.
     pub custom: Option<String>,
     /// What selects the share, unless that is the user's id. Only a new rule can choose, because a change would move users.
@@ -282,6 +290,7 @@ impl Default for Rule {
             share: 100.0,
             gives: ON.to_owned(),
             also: Vec::new(),
+            variants: None,
             custom: None,
             by: None,
             is_list: false,
@@ -313,18 +322,54 @@ impl Rule {
         self.conditions.iter().all(|condition| condition.is_guard)
     }
 
+    pub(crate) fn variants(&self) -> &[WeightedVariant] {
+        self.variants.as_deref().unwrap_or_default()
+    }
+
+    /// Whether it leaves some of its users without its value.
+    pub(crate) fn is_partial(&self) -> bool {
+        self.custom.is_none() && self.share < 100.0
+    }
+
+    /// Whether each user who meets the conditions of `narrow` also meets its own.
+    pub(crate) fn covers(&self, narrow: &Self) -> bool {
+        let is_met = |wide: &Condition| narrow.conditions.iter().any(|it| it.test.implies(&wide.test));
+        self.conditions.iter().all(|condition| condition.is_guard || is_met(condition))
+    }
+
     pub(crate) fn has_conditions_of(&self, other: &Self) -> bool {
         self.conditions.iter().map(|it| &it.test).eq(other.conditions.iter().map(|it| &it.test))
     }
 
     pub(crate) fn has_result_of(&self, other: &Self) -> bool {
-        self.custom == other.custom && (self.custom.is_some() || self.parts() == other.parts())
+        self.custom == other.custom
+            && (self.custom.is_some() || self.parts() == other.parts())
+            && self.variants() == other.variants()
     }
 }
 
 impl Test {
     pub fn attribute(attribute: &str, operator: Operator, values: Vec<String>) -> Self {
         Self::Attribute { attribute: attribute.to_owned(), operator, values, case: None }
+    }
+
+    /// Whether each user who passes this test also passes `wide`.
+    pub(crate) fn implies(&self, wide: &Self) -> bool {
+        let is_subset = |some: &[String], all: &[String]| {
+            let all: HashSet<_> = all.iter().collect();
+            some.iter().all(|value| all.contains(value))
+        };
+        match (self, wide) {
+            (
+                Self::Attribute { attribute, operator, values, case },
+                Self::Attribute { attribute: name, operator: comparison, values: others, case: other_case },
+            ) if (attribute, operator, case) == (name, comparison, other_case) => match operator {
+                Operator::IsOneOf => is_subset(values, others),
+                Operator::IsNoneOf => is_subset(others, values),
+                _ => values == others,
+            },
+            _ => self == wide,
+        }
     }
 
     pub(crate) fn attribute_name(&self) -> Option<&str> {

@@ -1,7 +1,9 @@
 //! The daily edits of a flag. Each changes what the users that it names get, and moves no other user.
 
+use meridian_model::Shown;
 use serde::Deserialize;
 
+use super::split::{self, TypedPart};
 use super::values::{self, Typed, Values};
 use super::{Refused, grammar, named_users, no_rules, read, resolve};
 use crate::objects::Index;
@@ -37,6 +39,9 @@ pub enum Adjustment {
         share: f64,
         by: Option<String>,
         value: Option<Typed>,
+        /// Stands instead of `share` and `value`.
+        #[serde(default)]
+        split: Vec<TypedPart>,
         /// The number of a rule, from 1.
         before: Option<usize>,
     },
@@ -58,42 +63,54 @@ impl Adjustment {
         let values = Values::of(index, &flag);
         match self {
             Self::Allow { users, value } => {
-                let variant = values.chosen_or_launched(&mut flag, value.as_ref())?;
-                named_users::add(grammar, &mut flag, &users, &variant);
+                let like = split::whole(&values, &mut flag, value.as_ref())?;
+                named_users::add(grammar, &mut flag, &users, like)?;
             }
             Self::Deny { users } => {
-                let variant = values.unlaunched(&mut flag)?;
-                named_users::add(grammar, &mut flag, &users, &variant);
+                let like = Rule { gives: values.unlaunched(&mut flag)?, ..Rule::default() };
+                named_users::add(grammar, &mut flag, &users, like)?;
             }
             Self::RemoveAllowed { users } => {
                 let denied = values.unlaunched(&mut flag).ok();
-                named_users::take_out(grammar, &mut flag, &users, |gives| Some(gives) != denied.as_deref());
+                named_users::take_out(grammar, &mut flag, &users, |rule| {
+                    Some(&rule.gives) != denied.as_ref()
+                });
             }
             Self::RemoveDenied { users } => {
                 let denied = values.unlaunched(&mut flag)?;
-                named_users::take_out(grammar, &mut flag, &users, |gives| gives == denied);
+                named_users::take_out(grammar, &mut flag, &users, |rule| rule.gives == denied);
             }
             Self::Value { value, safe_value } => {
                 if let Some(typed) = safe_value {
-                    let variant = values.variant(&mut flag, &typed)?;
+                    let variant = values.safe_variant(&mut flag, &typed)?;
                     flag.safe_value = values::as_safe_value(grammar, &flag, &variant);
                 }
                 if let Some(typed) = value {
-                    let variant = values.variant(&mut flag, &typed)?;
-                    set_default(&mut flag, variant);
+                    let whole = split::whole(&values, &mut flag, Some(&typed))?;
+                    set_default(&mut flag, whole);
                 }
             }
-            Self::AddRule { conditions, share, by, value, before } => {
-                let gives = values.chosen_or_launched(&mut flag, value.as_ref())?;
+            Self::AddRule { conditions, share, by, value, split, before } => {
+                let result = if split.is_empty() {
+                    Rule { share, ..split::whole(&values, &mut flag, value.as_ref())? }
+                } else {
+                    split::split(grammar, &values, &mut flag, &split)?
+                };
                 let denied = values.unlaunched(&mut flag).ok();
-                let mut rule = Rule { conditions, share, gives, by, ..Rule::default() };
+                let mut rule = Rule { conditions, by, ..result };
                 resolve::rule(grammar, None, &mut rule, "rule")?;
                 resolve::segments(index, grammar, std::slice::from_mut(&mut rule));
                 match named_users::listed(grammar, &rule) {
                     Some(users) if before.is_none() => {
-                        named_users::add(grammar, &mut flag, users, &rule.gives)
+                        named_users::add(grammar, &mut flag, users, rule.clone())?
                     }
-                    _ => add_rule(grammar, &mut flag, rule, before, denied.as_deref())?,
+                    _ => {
+                        if split.is_empty() {
+                            must_not_replace_a_part(grammar, &flag, &rule)?;
+                            split::keep_sides(&flag, &mut rule);
+                        }
+                        add_rule(grammar, &mut flag, rule, before, denied.as_deref())?
+                    }
                 }
             }
             Self::SetShare { number, share } => {
@@ -117,10 +134,10 @@ impl Adjustment {
     }
 }
 
-fn set_default(flag: &mut Flag, variant: String) {
+fn set_default(flag: &mut Flag, whole: Rule) {
+    let variant = whole.gives.clone();
     let is_default = flag.otherwise.as_ref() == Some(&variant);
     let is_boolean = flag.value_type == ValueType::Boolean;
-    let whole = Rule { gives: variant.clone(), ..Rule::default() };
     match flag.rules.iter_mut().find(|rule| rule.is_for_everyone() && rule.custom.is_none()) {
         // The rule stays, so that a later ramp selects the same users as before.
         Some(rule)
@@ -133,6 +150,10 @@ fn set_default(flag: &mut Flag, variant: String) {
         }
         Some(rule) if is_boolean || rule.rest() == 0.0 || rule.gives == variant => {
             (rule.share, rule.gives, rule.also) = (whole.share, whole.gives, whole.also);
+            // A plain `on` leaves the variants that the rule has.
+            if !whole.variants.as_ref().is_none_or(Vec::is_empty) {
+                rule.variants = whole.variants;
+            }
         }
         None if is_boolean && is_default => {}
         // As a ramp does, because not every format has a default of on.
@@ -149,25 +170,10 @@ fn add_rule(
     denied: Option<&str>,
 ) -> Result<(), Refused> {
     let mut place = before.map(|number| position(flag, number)).transpose()?;
-    if let Some(twin) =
-        flag.rules.iter().position(|stored| asks_no_more(stored, &rule) && asks_no_more(&rule, stored))
-    {
-        let stored = &flag.rules[twin];
-        let is_part =
-            |rule: &Rule| rule.share > 0.0 && rule.share < 100.0 && !rule.gives.starts_with(values::UNNAMED);
-        let can_split = grammar.abilities.splits && flag.variants.len() > 2;
-        // With named variants, its author may mean a further part of a split.
-        if can_split && is_part(stored) && is_part(&rule) && stored.gives != rule.gives {
-            let number = twin + 1;
-            let text = format!(
-                "rule {number} splits the same users, and this would replace it: add a part to it with \"Split further\" \
-                 in the console, or first remove it with `meridian flag rule remove`"
-            );
-            return Err(Refused::at("rules", text));
-        }
+    if let Some(twin) = twin(flag, &rule) {
         // The stored rule keeps its salt, so a larger share keeps its users.
-        let Rule { share, gives, also, custom, by, .. } = rule;
-        rule = Rule { share, gives, also, custom, by, ..flag.rules.remove(twin) };
+        let Rule { share, gives, also, variants, custom, by, .. } = rule;
+        rule = Rule { share, gives, also, variants, custom, by, ..flag.rules.remove(twin) };
         place = Some(place.map_or(twin, |place| place - usize::from(twin < place)));
     } else if grammar.abilities.falls_through
         && let Some(idle) = flag.rules.iter().position(only_remembers_users)
@@ -179,13 +185,46 @@ fn add_rule(
     Ok(())
 }
 
+/// The position of the rule that has the same conditions.
+fn twin(flag: &Flag, rule: &Rule) -> Option<usize> {
+    flag.rules.iter().position(|stored| stored.covers(rule) && rule.covers(stored))
+}
+
+/// With named variants, the author of a second percentage for the same users may mean a further part of a split.
+fn must_not_replace_a_part(grammar: &Grammar, flag: &Flag, rule: &Rule) -> Result<(), Refused> {
+    let Some(twin) = twin(flag, rule) else { return Ok(()) };
+    let stored = &flag.rules[twin];
+    let is_part =
+        |rule: &Rule| rule.share > 0.0 && rule.share < 100.0 && !rule.gives.starts_with(values::UNNAMED);
+    let can_split = grammar.abilities.splits && flag.variants.len() > 2;
+    let loses_a_part = stored
+        .parts()
+        .iter()
+        .any(|part| part.gives != rule.gives && Some(&part.gives) != flag.otherwise.as_ref());
+    if !(can_split && is_part(stored) && is_part(rule) && loses_a_part) {
+        return Ok(());
+    }
+    let mut parts = stored.parts();
+    match parts.iter_mut().find(|part| part.gives == rule.gives) {
+        Some(part) => part.share = rule.share,
+        None => parts.extend(rule.parts()),
+    }
+    let parts: Vec<_> = parts.iter().map(|part| format!("{}={}", Shown(&part.gives), part.share)).collect();
+    let text = format!(
+        "rule {} splits the same users, and this would replace it: name all parts instead, as in --split {}",
+        twin + 1,
+        parts.join(",")
+    );
+    Err(Refused::at("rules", text))
+}
+
 /// As late as possible, unless a rule before it would keep its users from their value. Named users and exclusions stay first.
 fn usual_place(rules: &[Rule], new: &Rule, denied: Option<&str>) -> usize {
     let excludes =
         |rule: &Rule| rule.share == 100.0 && Some(&*rule.gives) == denied && !rule.is_for_everyone();
     let is_in_the_way = |stored: &Rule| {
         let is_partial = stored.share < 100.0 && new.share == 100.0 && !new.is_for_everyone();
-        excludes(new) || is_partial || asks_no_more(stored, new)
+        excludes(new) || is_partial || stored.covers(new)
     };
     let first = rules.iter().take_while(|rule| rule.is_list || excludes(rule)).count();
     first + rules[first..].iter().take_while(|stored| !is_in_the_way(stored)).count()
@@ -194,12 +233,6 @@ fn usual_place(rules: &[Rule], new: &Rule, denied: Option<&str>) -> usize {
 /// Whether it gives the flag to nobody, and exists for its guard.
 fn only_remembers_users(rule: &Rule) -> bool {
     rule.share == 0.0 && rule.by.is_none() && !rule.conditions.is_empty() && rule.is_for_everyone()
-}
-
-/// Whether each user of `narrow` meets the conditions of `wide`.
-fn asks_no_more(wide: &Rule, narrow: &Rule) -> bool {
-    let is_asked = |condition: &Condition| narrow.conditions.iter().any(|it| it.test == condition.test);
-    wide.conditions.iter().all(|condition| condition.is_guard || is_asked(condition))
 }
 
 fn position(flag: &Flag, number: usize) -> Result<usize, Refused> {

@@ -192,9 +192,7 @@ impl Check<'_> {
                 self.refuse("targets", "the name of an application is empty");
             }
         }
-        if self.is_plain_segment() && new.rules.is_empty() {
-            self.refuse("rules", "a segment needs a rule in this format: add one");
-        } else if is_segment && abilities.max_segment_rules.is_some_and(|most| new.rules.len() > most) {
+        if is_segment && abilities.max_segment_rules.is_some_and(|most| new.rules.len() > most) {
             self.refuse("rules", "a segment has one rule in this format: make a second segment");
         }
         match &new.otherwise {
@@ -295,6 +293,13 @@ impl Check<'_> {
         if self.is_plain_segment() && !rule.has_result_of(&Rule::default()) {
             return self.refuse(format!("{path}.share"), "a segment has all users that meet its conditions");
         }
+        if !pair.keeps_result() && !rule.variants().is_empty() {
+            if !self.grammar.abilities.weighs_variants {
+                self.refuse(format!("{path}.variants"), "a rule has no variants of its own in this format");
+            } else if rule.variants().iter().all(|variant| variant.weight == 0) {
+                self.refuse(format!("{path}.variants"), "give at least one variant a weight above 0");
+            }
+        }
         if let Some(custom) = &rule.custom {
             if !pair.keeps_result() {
                 self.custom(custom, format!("{path}.custom"));
@@ -330,7 +335,10 @@ impl Check<'_> {
             return;
         }
         if !rule.also.is_empty() && !self.grammar.abilities.splits {
-            self.refuse(format!("{path}.also"), "a rule gives one variant in this format");
+            self.refuse(
+                format!("{path}.also"),
+                "a rule gives one value in this format: use --share with --value",
+            );
         } else if rule.rest() < 0.0 && !pair.keeps_result() {
             let text = format!("the percentages add up to {} %: lower them to 100 %", 100.0 - rule.rest());
             self.refuse(format!("{path}.share"), text);

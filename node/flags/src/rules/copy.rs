@@ -156,7 +156,6 @@ pub fn with_percentages_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, R
     }
     let pairs = pair_rules(&copy.rules, &present.rules);
     let variants = |rule: &Rule| rule.parts().into_iter().map(|part| part.gives).collect::<Vec<_>>();
-    let is_partial = |rule: &Rule| rule.custom.is_none() && rule.share < 100.0;
     let is_off_safe = present.safe_value.is_none() && !stops::is_inverted(to, id);
     let only_excludes = |rule: &Rule| {
         is_off_safe
@@ -166,7 +165,7 @@ pub fn with_percentages_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, R
     };
     let mut kept = copy.clone();
     let mut has_unmatched = (0..present.rules.len())
-        .any(|position| is_partial(&present.rules[position]) && !pairs.contains(&Some(position)));
+        .any(|position| present.rules[position].is_partial() && !pairs.contains(&Some(position)));
     for (rule, pair) in kept.rules.iter_mut().zip(pairs) {
         match pair.map(|position| &present.rules[position]) {
             Some(paired)
@@ -178,7 +177,7 @@ pub fn with_percentages_of(to: &Index, id: &str, json: Bytes) -> Result<Bytes, R
                 rule.share = paired.share;
                 rule.also.clone_from(&paired.also);
             }
-            Some(paired) => has_unmatched |= is_partial(paired),
+            Some(paired) => has_unmatched |= paired.is_partial(),
             None => has_unmatched |= rule.share > 0.0 && !only_excludes(rule),
         }
     }

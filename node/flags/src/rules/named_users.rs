@@ -5,7 +5,8 @@
 
 use std::collections::HashSet;
 
-use crate::rule_model::grammar::{Grammar, ON};
+use super::{Refused, split};
+use crate::rule_model::grammar::{Grammar, OFF, ON};
 use crate::rule_model::{Case, Condition, Flag, Kind, Operator, Rule, Test};
 
 /// Fills [`Rule::is_list`] and [`Condition::is_guard`].
@@ -37,43 +38,60 @@ pub(super) fn guard_new_rules(grammar: &Grammar, old: &Flag, new: &mut Flag) {
     }
 }
 
-/// Makes these users get the variant, whatever other rules say.
-pub(super) fn add(grammar: &Grammar, flag: &mut Flag, users: &[String], variant: &str) {
+/// Makes these users get what `like` gives, whatever other rules say.
+pub(super) fn add(grammar: &Grammar, flag: &mut Flag, users: &[String], like: Rule) -> Result<(), Refused> {
     let has_guards = any_rule_admits(grammar, flag);
+    if has_guards && like.gives != ON {
+        take_out(grammar, flag, users, |rule| rule.gives == ON);
+        exclude(grammar, flag, users);
+        return Ok(());
+    }
+    let mut users = users.to_vec();
+    let variants = match like.variants {
+        Some(variants) => variants,
+        None => {
+            // A user whom somebody has given a variant keeps it, unless the edit names another.
+            let lists = flag.rules.iter().filter(|rule| !rule.variants().is_empty());
+            let chosen: HashSet<_> = lists.filter_map(|rule| listed(grammar, rule)).flatten().collect();
+            users.retain(|user| !chosen.contains(user));
+            if users.is_empty() { Vec::new() } else { split::usual_variants(&flag.facts.stock)? }
+        }
+    };
     if users.is_empty() {
-        return;
+        return Ok(());
     }
-    take_out(grammar, flag, users, |gives| gives != variant);
-    if has_guards && variant != ON {
-        return exclude(grammar, flag, users);
-    }
-    let mut lists = flag.rules.iter_mut().take_while(|rule| has_guards || is_list(grammar, rule));
-    match lists.find(|rule| is_list(grammar, rule) && rule.gives == variant) {
-        Some(list) => extend(&mut list.conditions[0], users),
+    let is_alike = |rule: &Rule| rule.gives == like.gives && rule.variants() == variants;
+    take_out(grammar, flag, &users, |rule| !is_alike(rule));
+    // Where any rule can let a user in, the place of a list matters only for its variants.
+    let is_anywhere = has_guards && flag.facts.stock.all.is_empty();
+    let mut lists = flag.rules.iter_mut().take_while(|rule| is_anywhere || is_list(grammar, rule));
+    match lists.find(|rule| is_list(grammar, rule) && is_alike(rule)) {
+        Some(list) => extend(&mut list.conditions[0], &users),
         None => {
             let mut condition = on_ids(grammar, Operator::IsOneOf);
-            extend(&mut condition, users);
-            flag.rules.insert(
-                0,
-                Rule { conditions: vec![condition], gives: variant.to_owned(), ..Rule::default() },
-            );
+            extend(&mut condition, &users);
+            let (conditions, variants) = (vec![condition], Some(variants));
+            flag.rules.insert(0, Rule { conditions, gives: like.gives, variants, ..Rule::default() });
         }
     }
+    Ok(())
 }
 
-/// Takes these users out of the lists whose variant is chosen, so that the other rules decide for them.
+/// Takes these users out of the chosen lists, so that the other rules decide for them.
 pub(super) fn take_out(
     grammar: &Grammar,
     flag: &mut Flag,
     users: &[String],
-    is_chosen: impl Fn(&str) -> bool,
+    is_chosen: impl Fn(&Rule) -> bool,
 ) {
     let users: HashSet<_> = users.iter().collect();
-    let lifts_guards = any_rule_admits(grammar, flag) && flag.otherwise.as_deref().is_some_and(&is_chosen);
+    // The guards stand for a list that gives off.
+    let lifts_guards =
+        any_rule_admits(grammar, flag) && is_chosen(&Rule { gives: OFF.to_owned(), ..Rule::default() });
     flag.rules.retain_mut(|rule| {
         let was_list = is_list(grammar, rule);
         let operator = match was_list {
-            true if is_chosen(&rule.gives) => Operator::IsOneOf,
+            true if is_chosen(rule) => Operator::IsOneOf,
             false if lifts_guards => Operator::IsNoneOf,
             _ => return true,
         };
@@ -92,7 +110,11 @@ pub(super) fn take_out(
 /// Keeps these users out of every rule. A flag without a rule for them gets one without users, to remember them.
 pub(super) fn exclude(grammar: &Grammar, flag: &mut Flag, users: &[String]) {
     if flag.kind == Kind::Flag && !users.is_empty() && flag.rules.iter().all(|rule| is_list(grammar, rule)) {
-        flag.rules.push(Rule { share: 0.0, ..Rule::default() });
+        flag.rules.push(Rule {
+            share: 0.0,
+            variants: Some(flag.facts.stock.usual.clone()),
+            ..Rule::default()
+        });
     }
     flag.rules.iter_mut().for_each(|rule| exclude_from(grammar, rule, users));
 }
@@ -117,7 +139,7 @@ pub(super) fn excluded<'a>(grammar: &Grammar, flag: &'a Flag, counts: impl Fn(&R
 /// The ids of a list.
 pub(super) fn listed<'a>(grammar: &Grammar, rule: &'a Rule) -> Option<&'a [String]> {
     let [only] = &rule.conditions[..] else { return None };
-    let is_whole = rule.custom.is_none() && rule.share == 100.0 && rule.by.is_none();
+    let is_whole = rule.custom.is_none() && rule.share == 100.0 && rule.also.is_empty() && rule.by.is_none();
     ids(grammar, only, Operator::IsOneOf).filter(|_ids| is_whole)
 }
 

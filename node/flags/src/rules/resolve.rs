@@ -5,7 +5,7 @@
 use std::cell::LazyCell;
 use std::collections::{HashMap, HashSet};
 
-use super::Refused;
+use super::{Refused, split};
 use crate::objects::{Index, Type};
 use crate::rule_model::grammar::Grammar;
 use crate::rule_model::{Flag, Kind, Operator, Rule, Takes, Test};
@@ -13,7 +13,16 @@ use crate::rule_model::{Flag, Kind, Operator, Rule, Takes, Test};
 pub(super) fn flag(index: &Index, grammar: &Grammar, old: &Flag, new: &mut Flag) -> Result<(), Refused> {
     let stored: HashMap<_, _> = old.rules.iter().map(|rule| (&rule.id, rule)).collect();
     for (position, new) in new.rules.iter_mut().enumerate() {
-        rule(grammar, stored.get(&new.id).copied(), new, &format!("rules[{position}]"))?;
+        let stored = stored.get(&new.id).copied();
+        rule(grammar, stored, new, &format!("rules[{position}]"))?;
+        if new.variants.is_none() {
+            new.variants = match stored {
+                Some(stored) => stored.variants.clone(),
+                // A custom rule has its variants in its JSON.
+                None if new.custom.is_some() => None,
+                None => Some(split::usual_variants(&old.facts.stock)?),
+            };
+        }
     }
     segments(index, grammar, &mut new.rules);
     Ok(())

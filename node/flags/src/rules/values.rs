@@ -6,20 +6,23 @@ use meridian_model::Shown;
 use serde::Deserialize;
 
 use super::{Refused, check};
-use crate::formats::safe_value;
 use crate::json::path::Quoted;
 use crate::json::text::{Layout, canonical, quoted};
 use crate::json::{Kind, Node};
 use crate::objects::{Index, ObjectError};
 use crate::rule_model::grammar::Grammar;
 use crate::rule_model::{Flag, ValueType, Variant};
+use crate::stop_values;
 use crate::stops::Stop;
 
 /// Begins the name of a variant that no person has named.
 pub(super) const UNNAMED: &str = "value-";
 
 /// A refusal names no more.
-const MAX_CHOICES: usize = 10;
+pub(super) const MAX_CHOICES: usize = 10;
+
+/// A refusal quotes no longer value.
+const MAX_QUOTED_BYTES: usize = 200;
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
@@ -28,6 +31,13 @@ pub struct Typed {
     text: String,
     /// The member of a JSON value to set. The others stay as most users have them.
     field: Option<String>,
+}
+
+impl Typed {
+    /// `None` if it sets a field.
+    pub(super) fn name(&self) -> Option<&str> {
+        self.field.is_none().then_some(&self.text)
+    }
 }
 
 pub(super) struct Values<'a> {
@@ -49,14 +59,21 @@ pub(super) fn as_safe_value(grammar: &Grammar, flag: &Flag, variant: &str) -> Op
 
 impl<'a> Values<'a> {
     pub(super) fn of(index: &'a Index, flag: &Flag) -> Self {
-        let declared =
-            |object| safe_value::chosen(index.get(&flag.id)?.of_type, Node::of(index.source(object)))?.ok();
-        let safe = index.get(&flag.id).and_then(declared).map(|safe| safe.json);
+        let safe = index.get(&flag.id).and_then(|object| stop_values::declared(index, object));
         let spare = flag.variants.iter().filter(|it| !flag.uses(&it.name)).map(|it| it.name.clone());
         Self { index, safe, spare: spare.collect() }
     }
 
     pub(super) fn variant(&self, flag: &mut Flag, typed: &Typed) -> Result<String, Refused> {
+        self.variant_from(flag, typed, None)
+    }
+
+    /// The other fields of a safe value stay as they are, and not as most users have them.
+    pub(super) fn safe_variant(&self, flag: &mut Flag, typed: &Typed) -> Result<String, Refused> {
+        self.variant_from(flag, typed, self.safe.as_deref())
+    }
+
+    fn variant_from(&self, flag: &mut Flag, typed: &Typed, base: Option<&str>) -> Result<String, Refused> {
         let Typed { text, field } = typed;
         if field.is_none() && flag.variants.iter().any(|variant| variant.name == *text) {
             return Ok(text.clone());
@@ -75,7 +92,7 @@ impl<'a> Values<'a> {
         }
         let is_whole = flag.value_type != ValueType::Json || text.trim_start().starts_with('{');
         let json = if field.is_some() || !is_whole {
-            with_member(flag, field.as_deref(), text)
+            with_member(flag, base, field.as_deref(), text)
         } else {
             // A stop reads its value in the same way.
             Stop::named(&[self.index], &flag.id.as_str().into(), text).map(|stop| stop.value.json).map_err(
@@ -152,11 +169,11 @@ fn variant_with(flag: &mut Flag, json: &str) -> String {
     name
 }
 
-/// The JSON object that most users get, with another value in one member. An object with one member needs no `field`.
-fn with_member(flag: &Flag, field: Option<&str>, text: &str) -> Result<String, String> {
+/// `base`, or else the JSON object that most users get, with another value in one member. An object with one member needs no `field`.
+fn with_member(flag: &Flag, base: Option<&str>, field: Option<&str>, text: &str) -> Result<String, String> {
     let for_everyone = flag.rules.iter().find(|rule| rule.is_for_everyone() && rule.share == 100.0);
     let usual = for_everyone.map(|rule| &rule.gives).or(flag.otherwise.as_ref());
-    let object = Node::of(usual.and_then(|variant| flag.value(variant)).unwrap_or("{}"));
+    let object = Node::of(base.or_else(|| flag.value(usual?)).unwrap_or("{}"));
     if object.kind() != Kind::Object {
         return Err("its values have no fields: leave out --field".to_owned());
     }
@@ -165,11 +182,9 @@ fn with_member(flag: &Flag, field: Option<&str>, text: &str) -> Result<String, S
         (Some(field), _) => Cow::from(field),
         (None, [(only, _)]) => only.clone(),
         (None, _) => {
-            let names: Vec<_> =
-                members.iter().take(MAX_CHOICES).map(|(name, _)| Shown(name).to_string()).collect();
             return Err(format!(
                 "its value is a JSON object: add --field with a name, such as {}",
-                names.join(" or ")
+                fields(object)
             ));
         }
     };
@@ -183,5 +198,23 @@ fn with_member(flag: &Flag, field: Option<&str>, text: &str) -> Result<String, S
             return Err(format!("{} has another type than the field {}", Quoted(text), Quoted(&field)));
         }
     };
-    Ok(Layout::default().set(object, None, &[(field, Some(json))]))
+    let changed = Layout::default().set(object, None, &[(field.clone(), Some(json))]);
+    let mut values = flag.variants.iter().map(|variant| Node::of(&variant.value)).chain([object]);
+    if values.any(|value| value.member(&field).is_some()) {
+        return Ok(changed);
+    }
+    // Applications would keep reading the field that was meant.
+    let choice = if members.is_empty() { String::new() } else { format!("name {}, or ", fields(object)) };
+    let is_quotable =
+        changed.len() <= MAX_QUOTED_BYTES && !changed.contains(|c: char| c == '\'' || c.is_control());
+    let example = if is_quotable { format!(", as in '{changed}'") } else { String::new() };
+    Err(format!(
+        "none of its values has the field {}: {choice}add the field by giving the whole value without --field{example}",
+        Quoted(&field)
+    ))
+}
+
+fn fields(object: Node<'_>) -> String {
+    let names = object.members().into_iter().take(MAX_CHOICES).map(|(name, _)| Shown(&name).to_string());
+    names.collect::<Vec<_>>().join(" or ")
 }

@@ -13,7 +13,8 @@ use crate::json::text::canonical;
 use crate::objects::Index;
 use crate::rule_model::grammar::{Grammar, MAX_VALUE_BYTES, is_numbered, word};
 use crate::rule_model::{
-    Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Test, ValueType, countries,
+    Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Test, ValueType, WeightedVariant,
+    countries,
 };
 
 const CODE_DEFAULT: &str = "the default in the code";
@@ -29,6 +30,9 @@ pub(super) fn fill(index: &Index, grammar: &Grammar, flag: &mut Flag) {
     let mut is_reached = true;
     for rule in &mut rules {
         rule.sentence = words.rule(rule);
+        if !rule.variants().is_empty() {
+            rule.sentence += &format!(" Users who get on also get {}.", words.variants(rule));
+        }
         if !is_reached {
             rule.sentence += " No user gets this far.";
         }
@@ -95,6 +99,20 @@ impl<'a> Words<'a> {
             (_, Some(is_on)) => self.who_is_on(&rules, is_on),
             (_, None) => (self.who_gets_what(&rules, otherwise), None),
         };
+        // The first rule that gives on decides the variant, so none is idle beside a later one for everybody.
+        rules.retain(|rule| rule.share > 0.0);
+        if rules.windows(2).any(|pair| pair[0].variants() != pair[1].variants()) {
+            let phrase = |rule: &&Rule| {
+                format!(
+                    "{} with {}",
+                    self.who(rule.custom.is_none().then_some(rule.share), Some(rule)),
+                    self.variants(rule)
+                )
+            };
+            text = self.join_rules(rules.iter().map(phrase).collect(), "; also ");
+        } else if let Some(rule) = rules.first().filter(|rule| !rule.variants().is_empty()) {
+            text += &format!(", with {}", self.variants(rule));
+        }
         if !is_active {
             let is_launched = flag.state == State::Off && self.is_on(otherwise) == Some(true);
             // Only a pin can tell that a flag is stopped.
@@ -137,19 +155,44 @@ impl<'a> Words<'a> {
             _ => {}
         }
         steps.retain(|(share, _)| !falls_through || *share != Some(0.0));
-        let phrases = steps.iter().map(|(share, rule)| {
-            let whom = rule.map(|rule| self.whom(rule)).unwrap_or_default();
-            match share {
-                None => rule.map(|rule| custom(rule).to_owned() + &for_users(&whom)).unwrap_or_default(),
-                Some(0.0) => format!("nobody{whom}"),
-                Some(100.0) => format!("everybody{whom}"),
-                Some(share) => format!("{share} %{}{whom}", rule.map(by).unwrap_or_default()),
-            }
-        });
+        let phrases = steps.iter().map(|(share, rule)| self.who(*share, *rule));
         (
             self.join_rules(phrases.collect(), if falls_through { "; also " } else { "; else " }),
             Some(Reach::Some),
         )
+    }
+
+    /// A share of the users of a rule, or of all other users. A custom rule has no share.
+    fn who(&self, share: Option<f64>, rule: Option<&Rule>) -> String {
+        let whom = rule.map(|rule| self.whom(rule)).unwrap_or_default();
+        match share {
+            None => rule.map(|rule| custom(rule).to_owned() + &for_users(&whom)).unwrap_or_default(),
+            Some(0.0) => format!("nobody{whom}"),
+            Some(100.0) => format!("everybody{whom}"),
+            Some(share) => format!("{share} %{}{whom}", rule.map(by).unwrap_or_default()),
+        }
+    }
+
+    /// What a rule gives together with on, as in `variants a ("Sale") for 50 %, b for 50 %`.
+    fn variants(&self, rule: &Rule) -> String {
+        let label = |variant: &WeightedVariant| match &variant.payload {
+            Some(payload) if !self.hides_values => {
+                format!("{} ({})", word(&variant.name), Quoted(&payload.value))
+            }
+            _ => word(&variant.name),
+        };
+        match rule.variants() {
+            [] => "no variant".to_owned(),
+            [only] => format!("variant {}", label(only)),
+            several => {
+                let total = several.iter().map(|variant| f64::from(variant.weight)).sum::<f64>().max(1.0);
+                let percent =
+                    |variant: &WeightedVariant| (f64::from(variant.weight) / total * 1e3).round() / 10.0;
+                let parts =
+                    several.iter().map(|variant| format!("{} for {} %", label(variant), percent(variant)));
+                format!("variants {}", self.join(parts, ", ", "variants"))
+            }
+        }
     }
 
     fn who_gets_what(&self, rules: &[&Rule], otherwise: Option<&str>) -> String {

@@ -1,41 +1,19 @@
 //! The daily edits, and the names and values that people type into them.
 
-use meridian_flags::edits::{self, Rewording};
-use meridian_flags::formats::{self, Options, change::Accepted};
 use meridian_flags::objects::Index;
 use meridian_flags::rules;
+use meridian_flags::stop_values::{self, Doubt};
 use meridian_flags::stops::Stop;
 use meridian_model::Format;
-use meridian_model::queue::{Edit, EditKind};
+use meridian_model::queue::EditKind;
 use serde_json::{Value, json};
 
-use crate::fixture::{FORMATS, attribute, country, edit, flagd, object, put, summary};
-
-fn send(old: &Index, kind: EditKind, name: &str, json: &Value) -> Result<Index, String> {
-    let edit = Edit { kind, json: json.to_string().into(), active: None };
-    let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
-    let made = Rewording::resolve(name, edit, &[old]).and_then(|change| {
-        let changes = [change];
-        edits::check(old, &changes, edits::edit(old, &changes)?, options)
-    });
-    made.map(|(new, _)| new).map_err(|error| format!("{error:?}"))
-}
-
-fn adjust(old: &Index, adjustment: Value) -> Index {
-    send(old, EditKind::Adjust, "f", &adjustment).unwrap()
-}
-
-fn create(format: Format, mut flag: Value) -> Result<Index, String> {
-    flag["name"] = "f".into();
-    send(&formats::empty_index(format), EditKind::Create, "f", &flag)
-}
+use crate::fixture::{
+    FORMATS, adjust, attribute, country, create_f, edit, flagd, gate_rule, object, put, said, send, statsig,
+};
 
 fn with_conditions(format: Format, conditions: &[Value]) -> Result<Index, String> {
-    create(format, json!({"rules": [{"conditions": conditions}]}))
-}
-
-fn said(index: &Index) -> String {
-    summary(index, &rules::find(index, "f").unwrap()).replace(" (in exactly this case)", "")
+    create_f(format, json!({"rules": [{"conditions": conditions}]}))
 }
 
 fn stop_value(index: &Index) -> String {
@@ -98,7 +76,8 @@ fn conditions_that_never_hold_are_refused() {
 
 #[test]
 fn a_denied_user_stays_out_of_the_later_rules_of_a_feature() {
-    let mut index = adjust(&create(Format::Unleash, json!({})).unwrap(), json!({"deny": {"users": ["u-1"]}}));
+    let mut index =
+        adjust(&create_f(Format::Unleash, json!({})).unwrap(), json!({"deny": {"users": ["u-1"]}}));
     index = adjust(&index, json!({"add_rule": {"conditions": [country("DE")], "share": 20}}));
     // As the console and a ramp add one.
     index = edit(&index, "feature/f", |flag| {
@@ -116,7 +95,7 @@ fn a_denied_user_stays_out_of_the_later_rules_of_a_feature() {
 #[test]
 fn an_exclusion_comes_first_and_a_repeated_rule_is_changed() {
     for format in [Format::Flagd, Format::Statsig] {
-        let mut index = create(format, json!({"rules": [{"share": 5}]})).unwrap();
+        let mut index = create_f(format, json!({"rules": [{"share": 5}]})).unwrap();
         for adjustment in [
             json!({"add_rule": {"conditions": [country("DE")], "share": 20}}),
             json!({"add_rule": {"conditions": [country("NZ")], "share": 100, "value": {"text": "off"}}}),
@@ -135,8 +114,13 @@ fn a_second_percentage_does_not_replace_the_variant_of_the_first() {
     let variants = ["blue", "green", "red"].map(|name| json!({"name": name, "value": format!("{name:?}")}));
     let flag = json!({"value_type": "text", "variants": variants, "otherwise": "blue"});
     let rule = |share: u32, text: &str| json!({"add_rule": {"conditions": [], "share": share, "value": {"text": text}}});
-    let split = adjust(&create(Format::Flagd, flag).unwrap(), rule(33, "green"));
-    assert!(send(&split, EditKind::Adjust, "f", &rule(33, "red")).unwrap_err().contains("would replace it"));
+    let split = adjust(&create_f(Format::Flagd, flag).unwrap(), rule(33, "green"));
+    let refusal = |index, rule: Value| send(index, EditKind::Adjust, "f", &rule).unwrap_err();
+    assert!(refusal(&split, rule(33, "red")).contains("--split green=33,red=33"));
+    let parts = ["green", "red"].map(|name| json!({"value": {"text": name}, "share": 33}));
+    let three = adjust(&split, json!({"add_rule": {"conditions": [], "share": 100, "split": parts}}));
+    assert_eq!(said(&three), r#""green" for 33 %, "red" for 33 %, "blue" for 34 %"#);
+    assert!(refusal(&three, rule(40, "green")).contains("--split green=40,red=33"));
     assert_eq!(said(&adjust(&split, rule(50, "green"))), r#""green" for 50 %, "blue" for 50 %"#);
     assert_eq!(said(&adjust(&split, rule(100, "red"))), r#""red""#);
     assert_eq!(said(&adjust(&split, rule(33, r#""teal""#))), r#""teal" for 33 %, "blue" for 67 %"#);
@@ -147,7 +131,7 @@ fn a_summary_of_many_rules_names_the_last() {
     let mut rules: Vec<_> =
         ["DE", "AT", "CH", "NZ"].map(|code| json!({"conditions": [country(code)]})).into();
     rules.push(json!({"share": 25}));
-    let index = create(Format::Flagd, json!({"rules": rules})).unwrap();
+    let index = create_f(Format::Flagd, json!({"rules": rules})).unwrap();
     assert_eq!(said(&index), "everybody in DE; else everybody in AT; else 2 more rules; else 25 %");
 }
 
@@ -155,7 +139,7 @@ fn a_summary_of_many_rules_names_the_last() {
 fn a_new_rule_goes_before_those_that_would_hide_it() {
     let pro = || attribute("plan", "is_one_of", &["pro"]);
     let mut index =
-        create(Format::Flagd, json!({"rules": [{"conditions": [country("DE")], "share": 40}]})).unwrap();
+        create_f(Format::Flagd, json!({"rules": [{"conditions": [country("DE")], "share": 40}]})).unwrap();
     index = adjust(&index, json!({"add_rule": {"conditions": [pro()], "share": 100}}));
     index = adjust(&index, json!({"add_rule": {"conditions": [pro(), country("NZ")], "share": 5}}));
     assert_eq!(
@@ -167,9 +151,10 @@ fn a_new_rule_goes_before_those_that_would_hide_it() {
 #[test]
 fn ending_a_denial_leaves_an_allowed_user_alone() {
     let variants = json!([{"name": "value-1", "value": "100"}]);
-    let limit = json!({"value_type": "number", "variants": variants, "otherwise": "value-1"});
+    let limit =
+        json!({"value_type": "number", "variants": variants, "otherwise": "value-1", "safe_value": "100"});
     let allow = json!({"allow": {"users": ["u-1"], "value": {"text": "300"}}});
-    let allowed = adjust(&create(Format::Flagd, limit).unwrap(), allow);
+    let allowed = adjust(&create_f(Format::Flagd, limit).unwrap(), allow);
     assert_eq!(said(&adjust(&allowed, json!({"remove_denied": {"users": ["u-1"]}}))), said(&allowed));
 }
 
@@ -177,7 +162,7 @@ fn ending_a_denial_leaves_an_allowed_user_alone() {
 fn a_segment_can_leave_users_out() {
     for format in FORMATS {
         let segment =
-            create(format, json!({"kind": "segment", "rules": [{"conditions": [country("DE")]}]})).unwrap();
+            create_f(format, json!({"kind": "segment", "rules": [{"conditions": [country("DE")]}]})).unwrap();
         let denied = adjust(&segment, json!({"deny": {"users": ["u-1"]}}));
         assert!(said(&denied).contains("u-1"));
         assert_eq!(said(&adjust(&denied, json!({"remove_denied": {"users": ["u-1"]}}))), "everybody in DE");
@@ -187,8 +172,9 @@ fn a_segment_can_leave_users_out() {
 #[test]
 fn a_misspelt_variant_is_not_served_as_a_text() {
     let variants = json!([{"name": "old", "value": "\"acme\""}, {"name": "new", "value": "\"fast\""}]);
-    let bank = create(Format::Flagd, json!({"value_type": "text", "variants": variants, "otherwise": "old"}))
-        .unwrap();
+    let bank =
+        create_f(Format::Flagd, json!({"value_type": "text", "variants": variants, "otherwise": "old"}))
+            .unwrap();
     let set = |text: &str| send(&bank, EditKind::Adjust, "f", &json!({"value": {"value": {"text": text}}}));
     assert!(set("neww").unwrap_err().contains("not one of the variants old, new"));
     assert_eq!(
@@ -200,9 +186,9 @@ fn a_misspelt_variant_is_not_served_as_a_text() {
 #[test]
 fn only_its_own_option_changes_what_a_stop_gives() {
     let variants = json!([{"name": "value-1", "value": "100"}]);
-    let mut index =
-        create(Format::Flagd, json!({"value_type": "number", "variants": variants, "otherwise": "value-1"}))
-            .unwrap();
+    let limit =
+        json!({"value_type": "number", "variants": variants, "otherwise": "value-1", "safe_value": "100"});
+    let mut index = create_f(Format::Flagd, limit).unwrap();
     for number in ["200", "300", "400"] {
         index = adjust(&index, json!({"value": {"value": {"text": number}}}));
         assert_eq!((&*said(&index), &*stop_value(&index)), (number, "100"));
@@ -222,10 +208,93 @@ fn a_stored_split_keeps_its_seed_through_ramps_and_copies() {
     let ramp = |index: &Index, share| edit(index, "flag/f", |flag| flag.rules[0].share = share);
     assert_eq!(object(&ramp(&ramp(&live, 100.0), 10.0), "flag/f")["targeting"], split);
     for share in [50, 100] {
-        let staging = create(Format::Flagd, json!({"rules": [{"share": share}]})).unwrap();
+        let staging = create_f(Format::Flagd, json!({"rules": [{"share": share}]})).unwrap();
         let (id, json) = rules::copy(&staging, &live, &["flag/f".into()]).unwrap().changes.remove(0);
         let copied = put(&live, &id, json).0;
         assert!(rules::alike(&staging, &copied, &id));
         assert_eq!(object(&ramp(&copied, 10.0), "flag/f")["targeting"], split);
+    }
+}
+
+#[test]
+fn a_new_rule_takes_the_salt_of_the_rule_that_divides_its_users() {
+    let public = || json!({"type": "public"});
+    let france = json!({"type": "ip_based", "field": "country", "operator": "any", "targetValue": ["FR"]});
+    let rules = [
+        gate_rule("companies", france.clone(), json!({"passPercentage": 5, "idType": "company"})),
+        gate_rule("france", france, json!({"passPercentage": 10})),
+        gate_rule("all", public(), json!({"passPercentage": 20, "salt": null})),
+    ];
+    let old = statsig(json!({"rules": rules}));
+    for (by, salt) in [(None, "all"), (Some("company"), "companies"), (Some("team"), "f")] {
+        let new = adjust(&old, json!({"add_rule": {"conditions": [country("DE")], "share": 50, "by": by}}));
+        let rules = object(&new, "gate/f")["rules"].take();
+        assert_eq!((&rules[2]["passPercentage"], &rules[2]["salt"]), (&json!(50), &json!(salt)));
+        assert_eq!(rules[3], object(&old, "gate/f")["rules"][2]);
+    }
+}
+
+#[test]
+fn a_larger_share_keeps_the_seed_and_the_sides_of_a_split_from_a_file() {
+    let seed = json!({"cat": ["salt", {"var": "targetingKey"}]});
+    for (stored, grown) in [
+        (json!([["on", 20], ["off", 80]]), json!([["on", 50], ["off", 50]])),
+        (json!([["off", 80], ["on", 20]]), json!([["off", 50], ["on", 50]])),
+        (json!([seed, ["on", 20], ["off", 80]]), json!([seed, ["on", 50], ["off", 50]])),
+    ] {
+        let old = flagd(json!({"targeting": {"fractional": stored}}));
+        for (conditions, place) in
+            [(json!([country("DE")]), "/targeting/if/1/fractional"), (json!([]), "/targeting/fractional")]
+        {
+            let new = adjust(&old, json!({"add_rule": {"conditions": conditions, "share": 50}}));
+            assert_eq!(object(&new, "flag/f").pointer(place), Some(&grown));
+        }
+    }
+}
+
+#[test]
+fn the_last_user_can_leave_a_segment() {
+    for format in FORMATS {
+        let empty = create_f(format, json!({"kind": "segment"})).unwrap();
+        let filled = adjust(&empty, json!({"allow": {"users": ["acme"]}}));
+        assert!(said(&empty) == "nobody" && said(&filled).ends_with(" is acme"), "{}", said(&filled));
+        for edit in ["remove_allowed", "deny"] {
+            assert_eq!(said(&adjust(&filled, json!({edit: {"users": ["acme"]}}))), "nobody");
+        }
+        assert_eq!(said(&adjust(&filled, json!({"remove_rule": {"number": 1}}))), "nobody");
+    }
+}
+
+#[test]
+fn only_named_variants_bring_a_safe_value() {
+    for format in [Format::Flagd, Format::Statsig] {
+        let flag = |names: [&str; 2], safe: Option<&str>| {
+            let variants = [0, 1].map(|it| json!({"name": names[it], "value": format!(r#"{{"mb":{it}}}"#)}));
+            let rules = json!([{"conditions": [country("DE")], "gives": names[1]}]);
+            let flag = json!({"value_type": "json", "variants": variants, "otherwise": names[0], "rules": rules, "safe_value": safe});
+            create_f(format, flag).unwrap()
+        };
+        for unsafe_flag in [flag(["value-1", "value-2"], None), flag(["old", "new"], Some(""))] {
+            let id = rules::find(&unsafe_flag, "f").unwrap();
+            assert_eq!(stop_values::doubt(&unsafe_flag, &id), Some(Doubt::NotBoolean));
+        }
+        assert_eq!(stop_value(&flag(["old", "new"], None)), r#"{"mb":0}"#);
+        assert_eq!(stop_value(&flag(["value-1", "value-2"], Some(r#""value-2""#))), r#"{"mb":1}"#);
+    }
+}
+
+#[test]
+fn a_field_must_exist_and_changes_no_other() {
+    for format in [Format::Flagd, Format::Statsig] {
+        let variants = json!([{"name": "value-1", "value": r#"{"mb":5,"files":2}"#}]);
+        let flag = json!({"value_type": "json", "variants": variants, "otherwise": "value-1", "safe_value": "\"value-1\""});
+        let field = |of: &str, name: &str| json!({"value": {of: {"text": "9", "field": name}}});
+        let index = adjust(&create_f(format, flag).unwrap(), field("value", "files"));
+        assert_eq!(stop_value(&adjust(&index, field("safe_value", "mb"))), r#"{"files":2,"mb":9}"#);
+        let refusal = send(&index, EditKind::Adjust, "f", &field("value", "nb")).unwrap_err();
+        assert!(
+            refusal.contains("name mb or files") && refusal.contains(r#"\"files\":9,\"nb\":9}'"#),
+            "{refusal}"
+        );
     }
 }

@@ -71,7 +71,9 @@ fn copy_keeps_salts_of_the_destination() {
     };
     let from = statsig(json!({"salt": "staging", "rules": [rule("new", "FR", 5), rule("s", "DE", 25)]}));
     let to = statsig(json!({"salt": "live", "rules": [rule("l", "DE", 10)]}));
-    let expected = statsig(json!({"salt": "live", "rules": [rule("new", "FR", 5), rule("l", "DE", 25)]}));
+    let mut added = rule("new", "FR", 5);
+    added["salt"] = "l".into();
+    let expected = statsig(json!({"salt": "live", "rules": [added, rule("l", "DE", 25)]}));
     assert_eq!(object(&copy(&from, &to, "gate/f").0, "gate/f"), object(&expected, "gate/f"));
 
     let feature = |group, share| {

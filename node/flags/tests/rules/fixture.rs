@@ -1,7 +1,7 @@
 //! Documents, and changes of them that pass the whole check.
 
 use bytes::Bytes;
-use meridian_flags::edits::{self, Change};
+use meridian_flags::edits::{self, Change, Rewording};
 use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::Accepted;
 use meridian_flags::formats::{self, Options};
@@ -9,6 +9,7 @@ use meridian_flags::objects::{Id, Index};
 use meridian_flags::rule_model::{Flag, Kind, Rule, ValueType};
 use meridian_flags::rules;
 use meridian_model::Format;
+use meridian_model::queue::{Edit, EditKind};
 use serde_json::{Value, json};
 
 pub const FORMATS: [Format; 3] = [Format::Flagd, Format::Statsig, Format::Unleash];
@@ -43,6 +44,30 @@ pub fn edit(old: &Index, id: &str, change: impl FnOnce(&mut Flag)) -> Index {
 pub fn create(old: &Index, name: &str, kind: Kind, rules: Value) -> (Index, String) {
     let flag = Flag { rules: rules_of(rules), ..rules::blank(old, name, kind, ValueType::Boolean).unwrap() };
     (write(old, &flag), flag.id)
+}
+
+pub fn send(old: &Index, kind: EditKind, name: &str, json: &Value) -> Result<Index, String> {
+    let edit = Edit { kind, json: json.to_string().into(), active: None };
+    let options = Options { accepted: &Accepted::default(), id_lists: &[], is_cancelled: &|| false };
+    let made = Rewording::resolve(name, edit, &[old]).and_then(|change| {
+        let changes = [change];
+        edits::check(old, &changes, edits::edit(old, &changes)?, options)
+    });
+    made.map(|(new, _)| new).map_err(|error| format!("{error:?}"))
+}
+
+pub fn adjust(old: &Index, adjustment: Value) -> Index {
+    send(old, EditKind::Adjust, "f", &adjustment).unwrap()
+}
+
+/// A document whose only object is named `f`.
+pub fn create_f(format: Format, mut flag: Value) -> Result<Index, String> {
+    flag["name"] = "f".into();
+    send(&formats::empty_index(format), EditKind::Create, "f", &flag)
+}
+
+pub fn said(index: &Index) -> String {
+    summary(index, &rules::find(index, "f").unwrap()).replace(" (in exactly this case)", "")
 }
 
 pub fn rules_of(json: Value) -> Vec<Rule> {

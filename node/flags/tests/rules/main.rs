@@ -8,5 +8,6 @@ mod fixture;
 mod mitigations;
 mod projects;
 mod properties;
+mod variants;
 mod words;
 mod writing;

@@ -22,7 +22,7 @@ fn statsig_change_keeps_salts_ids_switch_and_unknown_members() {
     let mut written = object(&new, "gate/f");
     let added = written["rules"].as_array_mut().unwrap().pop().unwrap();
     assert_eq!(written, expected);
-    assert_ne!(added["salt"], "a");
+    assert!(added["id"] != "a" && added["salt"] == "a", "{added}");
     assert_eq!(added["conditions"][0]["type"], "public");
 }
 

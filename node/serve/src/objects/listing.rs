@@ -9,7 +9,7 @@ use std::sync::Arc;
 use meridian_flags::objects::{self, Id, Index, Object, REST, Type};
 use meridian_flags::rule_model::Reach;
 use meridian_flags::rules;
-use meridian_flags::stop_values::needs_value;
+use meridian_flags::stop_values::{declared, needs_value};
 use meridian_model::facts::ObjectEdit;
 use meridian_model::{Digest, EnvironmentRef, Format, Release};
 use meridian_proto::admin::{self, ListObjectsResponse};
@@ -39,6 +39,7 @@ pub struct Row {
     reach: &'static str,
     description: String,
     needs_stop_value: bool,
+    safe_value: String,
     /// The name and the description in lowercase.
     searched: String,
 }
@@ -66,6 +67,8 @@ pub struct LastChange {
 
 impl Row {
     pub fn of(index: &Index, object: &Object) -> Self {
+        let mut safe_value = declared(index, object).unwrap_or_default();
+        safe_value.truncate(safe_value.floor_char_boundary(MAX_DESCRIPTION_BYTES));
         let Some(mut brief) = rules::brief(index, &object.id) else {
             let value = (object.of_type == Type::Entry).then(|| objects::short_value(index.source(object)));
             return Self {
@@ -75,6 +78,7 @@ impl Row {
                 reach: "",
                 description: String::new(),
                 needs_stop_value: false,
+                safe_value,
                 searched: object.name().to_lowercase(),
             };
         };
@@ -87,6 +91,7 @@ impl Row {
             summary: brief.summary,
             description: brief.description,
             needs_stop_value: needs_value(index, object),
+            safe_value,
         }
     }
 
@@ -98,6 +103,7 @@ impl Row {
         self.reach.clone_into(&mut additions.reach);
         additions.description.clone_from(&self.description);
         additions.needs_stop_value = self.needs_stop_value;
+        additions.safe_value.clone_from(&self.safe_value);
         additions.stopped = object.is_stopped;
         additions
     }

@@ -46,7 +46,8 @@ pub struct Users {
 
 #[derive(Clone, Debug, Args)]
 pub struct Gives {
-    /// What these users get: a variant, or any value of the flag's type [default: on, or the only value beside the safe one]
+    /// What these users get: a variant, or any value of the flag's type [default: on, with the variants of an Unleash feature,
+    /// or the only value beside the safe one]
     #[arg(long, allow_negative_numbers = true)]
     value: Option<String>,
     /// Set only this field of a JSON value, and take the others from the flag's default
@@ -83,7 +84,8 @@ pub enum RuleCommand {
     /// others. Users named by `allow` and `deny` always come first.
     #[command(after_help = examples!(
         "meridian flag rule add shop/live checkout --when country=DE --share 20",
-        "meridian flag rule add shop/live limit --when plan=pro --value 500"
+        "meridian flag rule add shop/live limit --when plan=pro --value 500",
+        "meridian flag rule add shop/live layout --split grid=30,list=30"
     ))]
     Add(Box<AddRule>),
     /// Remove a rule, so that the others decide for its users
@@ -105,7 +107,7 @@ pub struct AddRule {
     #[command(flatten)]
     conditions: Conditions,
     /// The percentage of those users that gets the value [default: 100 with --when or --segment]
-    #[arg(long, value_name = "PERCENT", value_parser = percent, required_unless_present_any = ["when", "segment"])]
+    #[arg(long, value_name = "PERCENT", value_parser = percent, required_unless_present_any = ["when", "segment", "split"])]
     share: Option<f64>,
     /// What the percentage goes by, such as company. In Statsig's format, this is one of the user's customIDs
     /// [default: the user's id]
@@ -113,6 +115,9 @@ pub struct AddRule {
     by: Option<String>,
     #[command(flatten)]
     gives: Gives,
+    /// Divide those users between several variants, as in a=30,b=30. The remaining users are outside of the rule's percentage
+    #[arg(long, value_name = "VARIANT=PERCENT", value_delimiter = ',', value_parser = part, conflicts_with_all = ["share", "value"])]
+    split: Vec<Value>,
     /// Put it before the rule with this number
     #[arg(long, value_name = "N")]
     before: Option<usize>,
@@ -146,14 +151,18 @@ pub(super) async fn rule(client: &Client, command: RuleCommand, output: Output) 
     match command {
         RuleCommand::List(get) => questions::rules(client, get, output).await,
         RuleCommand::Add(add) => {
-            let AddRule { subject, conditions, share, by, gives, before, terms } = *add;
-            let rule = json!({
+            let AddRule { subject, conditions, share, by, gives, split, before, terms } = *add;
+            let mut rule = json!({
                 "conditions": conditions.into_json(),
                 "share": share.unwrap_or(100.0),
                 "by": by,
                 "value": typed(gives.value, gives.field),
                 "before": before,
             });
+            // A leader of 0.7.0 refuses this field.
+            if !split.is_empty() {
+                rule["split"] = split.into();
+            }
             send(client, subject, json!({"add_rule": rule}), terms, output).await
         }
         RuleCommand::Remove { subject, number, terms } => {
@@ -177,6 +186,11 @@ impl Users {
         }
         Ok(ids)
     }
+}
+
+fn part(text: &str) -> Result<Value, String> {
+    let (value, share) = text.rsplit_once('=').ok_or("write it as a=30,b=30")?;
+    Ok(json!({"value": {"text": value.trim()}, "share": percent(share.trim())?}))
 }
 
 fn typed(text: Option<String>, field: Option<String>) -> Option<Value> {

@@ -17,6 +17,9 @@ use crate::output::{Exit, Output};
 /// An earlier leader would ignore `by`, and give a flag no safe value.
 const VALUES_REVISION: u32 = 5;
 
+/// An earlier leader would declare the value of a setting safe.
+const SETTINGS_REVISION: u32 = 6;
+
 #[derive(Clone, Debug, Args)]
 pub struct Create {
     #[command(flatten)]
@@ -31,9 +34,13 @@ pub struct Create {
     /// of the user's customIDs [default: the user's id]
     #[arg(long, value_name = "ATTRIBUTE")]
     by: Option<String>,
-    /// Serve this number, text or JSON object instead of on and off. It is also the flag's safe value
+    /// Serve this number, text or JSON object instead of on and off
     #[arg(long, allow_negative_numbers = true, conflicts_with_all = ["variants", "when", "segment", "share", "by"])]
     value: Option<String>,
+    /// What `meridian flag stop` gives. Without it, a stop of a flag with --value must name a value [default: off, or the
+    /// first of --variants]
+    #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
+    safe_value: Option<String>,
     /// Put --value or each variant into this field of a JSON object, which Statsig's format needs
     #[arg(long, value_name = "NAME", requires = "value")]
     field: Option<String>,
@@ -45,9 +52,12 @@ pub struct Create {
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum SegmentCommand {
-    /// Add a segment. To change, list or delete it, use the commands of `meridian flag` with its name
-    #[command(after_help = examples!("meridian segment create shop/live staff --when 'email ends_with @shop.com'"))]
-    #[command(mut_arg("when", |when| when.required_unless_present("segment")))]
+    /// Add a segment, which is empty unless you give a condition. To change, list or delete it, use the commands of
+    /// `meridian flag` with its name
+    #[command(after_help = examples!(
+        "meridian segment create shop/live staff --when 'email ends_with @shop.com'",
+        "meridian segment create shop/live blocked"
+    ))]
     Create(New),
 }
 
@@ -80,12 +90,14 @@ struct Variant {
 }
 
 pub(super) async fn flag(client: &Client, create: Create, output: Output) -> Result<(), Exit> {
-    let Create { mut new, target, share, by, value, field, variants } = create;
+    let Create { mut new, target, share, by, value, mut safe_value, field, variants } = create;
+    let is_setting = value.is_some();
     let mut variants: Vec<_> = variants.into_iter().flat_map(|it| it.0).collect();
     variants.extend(value.map(|text| Variant { name: "value-1".to_owned(), text }));
     if let Some(field) = &field {
-        for variant in &mut variants {
-            variant.text = with_field(field, &variant.text);
+        let safe = if is_setting { safe_value.as_mut() } else { None };
+        for text in variants.iter_mut().map(|variant| &mut variant.text).chain(safe) {
+            *text = with_field(field, text);
         }
     }
     let conditions = new.conditions.clone().into_json();
@@ -106,11 +118,19 @@ pub(super) async fn flag(client: &Client, create: Create, output: Output) -> Res
         share.map(|share| json!({"conditions": conditions, "share": share, "gives": gives, "by": by})),
     );
     let mut flag = json!({"targets": target, "rules": rules});
+    let value_type = value_type(&variants);
+    if let Some(text) = &safe_value {
+        let name = safe_variant(&mut variants, text, is_setting)?;
+        flag["safe_value"] = Value::from(name).to_string().into();
+    }
     if let Some(first) = variants.first() {
         flag["otherwise"] = first.name.as_str().into();
-        (flag["value_type"], flag["variants"]) = typed(&variants);
+        flag["value_type"] = value_type.into();
+        flag["variants"] = variants.iter().map(|variant| variant.to_json(value_type)).collect();
     }
-    if by.is_some() || !variants.is_empty() {
+    if is_setting || safe_value.is_some() {
+        new.terms.needs = SETTINGS_REVISION;
+    } else if by.is_some() || !variants.is_empty() {
         new.terms.needs = VALUES_REVISION;
     }
     let awaits_share = share.is_none() && variants.is_empty() && !new.terms.validate_only;
@@ -124,8 +144,9 @@ pub(super) async fn flag(client: &Client, create: Create, output: Output) -> Res
 
 pub(crate) async fn segment(client: &Client, command: SegmentCommand, output: Output) -> Result<(), Exit> {
     let SegmentCommand::Create(new) = command;
-    let segment = json!({"kind": "segment", "rules": [{"conditions": new.conditions.clone().into_json()}]});
-    send(client, new, segment, output).await
+    let conditions = new.conditions.clone().into_json();
+    let rules = if conditions.is_empty() { json!([]) } else { json!([{"conditions": conditions}]) };
+    send(client, new, json!({"kind": "segment", "rules": rules}), output).await
 }
 
 async fn send(client: &Client, new: New, mut rules: Value, output: Output) -> Result<(), Exit> {
@@ -149,8 +170,35 @@ fn with_field(field: &str, text: &str) -> String {
     format!("{{{}:{json}}}", Value::from(field))
 }
 
-/// The type that all values have, and the variants. Values of mixed types are texts, such as `none` and `5`.
-fn typed(variants: &[Variant]) -> (Value, Value) {
+/// The name of the variant for `--safe-value`. A setting gets a further one, but elsewhere that would hide a misspelt name.
+fn safe_variant(variants: &mut Vec<Variant>, text: &str, is_setting: bool) -> Result<String, CommandError> {
+    let by_name = variants.iter().find(|it| !is_setting && it.name == text);
+    if let Some(variant) = by_name.or_else(|| variants.iter().find(|it| it.text == text)) {
+        return Ok(variant.name.clone());
+    } else if is_setting {
+        variants.push(Variant { name: "value-2".to_owned(), text: text.to_owned() });
+        return Ok("value-2".to_owned());
+    }
+    let names: Vec<_> = variants.iter().map(|it| &*it.name).collect();
+    let choices = match (&names[..], text) {
+        ([], "on" | "true") => return Ok("on".to_owned()),
+        ([], "off" | "false") => return Ok("off".to_owned()),
+        ([], _) => "on or off".to_owned(),
+        _ => names.join(" or "),
+    };
+    Err(CommandError::new(Kind::Usage, format!("the flag does not have this safe value: name {choices}")))
+}
+
+impl Variant {
+    fn to_json(&self, value_type: &str) -> Value {
+        let Self { name, text } = self;
+        let is_json = value_type != "text" || serde_json::from_str::<String>(text).is_ok();
+        json!({"name": name, "value": if is_json { text.clone() } else { Value::from(text.as_str()).to_string() }})
+    }
+}
+
+/// The type that all values have. Values of mixed types are texts, such as `none` and `5`.
+fn value_type(variants: &[Variant]) -> &'static str {
     let type_of = |text: &str| match serde_json::from_str(text) {
         Ok(Value::Bool(_)) => "boolean",
         Ok(Value::Number(_)) => "number",
@@ -159,12 +207,7 @@ fn typed(variants: &[Variant]) -> (Value, Value) {
         _ => "text",
     };
     let first = variants.first().map_or("text", |first| type_of(&first.text));
-    let value_type = if variants.iter().all(|it| type_of(&it.text) == first) { first } else { "text" };
-    let variant = |Variant { name, text }: &Variant| {
-        let is_json = value_type != "text" || serde_json::from_str::<String>(text).is_ok();
-        json!({"name": name, "value": if is_json { text.clone() } else { Value::from(text.as_str()).to_string() }})
-    };
-    (value_type.into(), variants.iter().map(variant).collect())
+    if variants.iter().all(|it| type_of(&it.text) == first) { first } else { "text" }
 }
 
 fn variants(text: &str) -> Result<Variants, &'static str> {

@@ -120,10 +120,15 @@ fn cells(additions: &Additions, id: &str, now_ms: u64) -> [String; 6] {
             .trim_end_matches(": ")
             .to_owned()
     });
+    let stop = match &additions.safe_value {
+        Some(json) => format!("gives {}", cut(json)),
+        None if additions.needs_stop_value => "needs a value".to_owned(),
+        None => String::new(),
+    };
     let mark = if additions.fault.is_some() { "FAULT: " } else { "" };
     [
         format!("{mark}{}", cut(&additions.summary)),
-        if additions.needs_stop_value { "needs a value".to_owned() } else { String::new() },
+        stop,
         changed.unwrap_or_default(),
         or_empty(additions.last_used_ms.map(|time_ms| age(now_ms, time_ms))),
         cut(description.trim()),

@@ -138,6 +138,9 @@ impl View for Rules {
                 writeln!(to, "  {number}. {}", text(&rule["sentence"]))?;
             }
             writeln!(to, "  {}", text(&flag["otherwise_sentence"]))?;
+            if let Some(json) = additions.as_ref().and_then(|it| it.safe_value.as_ref()) {
+                writeln!(to, "  Its safe value is {}.", clean(json))?;
+            }
             if let Some(fault) = additions.as_ref().and_then(|it| it.fault.as_ref()) {
                 writeln!(to, "  FAULT: {}", clean(fault))?;
             }

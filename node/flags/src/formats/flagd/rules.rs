@@ -25,6 +25,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         negates_segments: true,
         describes_segments: false,
         splits: true,
+        weighs_variants: false,
         names_variants: true,
         sets_otherwise: true,
         falls_through: false,
@@ -293,7 +294,7 @@ fn write_chain(writing: &Writing<'_>) -> Option<String> {
         let keeps_rest = new.otherwise == old.otherwise || pair.new.rest() == 0.0;
         let result = match link {
             Some(link) if pair.keeps_result() && keeps_rest => link.result.text().to_owned(),
-            _ => write_result(pair.new, link.and_then(|link| Split::read(link.result)), new),
+            _ => write_result(writing, pair.new, link.and_then(|link| Split::read(link.result))),
         };
         let is_end = position + 1 == writing.rules.len() && pair.new.conditions.is_empty();
         if !is_end || !result.starts_with('{') {
@@ -311,16 +312,22 @@ fn write_chain(writing: &Writing<'_>) -> Option<String> {
     Some(format!(r#"{{"if":{}}}"#, list(arguments)))
 }
 
-/// A stored split keeps its seed, and so its users.
-fn write_result(rule: &Rule, stored: Option<Split<'_>>, flag: &Flag) -> String {
+/// A stored split keeps its seed, and so its users. A new one shares the seed of another.
+fn write_result(writing: &Writing<'_>, rule: &Rule, stored: Option<Split<'_>>) -> String {
+    let flag = writing.new;
     if let Some(custom) = &rule.custom {
         return custom.clone();
     }
     let is_whole = rule.share == 100.0 && rule.also.is_empty();
-    let seed = match stored {
+    if is_whole && rule.by.is_none() && stored.is_none() {
+        return quoted(&rule.gives);
+    }
+    let unit = rule.by.as_deref().unwrap_or(USER_ID);
+    let has_unit = |split: &Split<'_>| split.unit().as_deref().unwrap_or(USER_ID) == unit;
+    let shared = || writing.shared_seed(rule, |other| Split::read(Node::of(&other.source)).filter(has_unit));
+    let seed = match stored.or_else(shared) {
         Some(split) => split.seed.map(|seed| seed.text().to_owned()),
-        None if is_whole && rule.by.is_none() => return quoted(&rule.gives),
-        None => Some(split::common_seed(rule.by.as_deref().unwrap_or(USER_ID), &flag.name)),
+        None => Some(split::common_seed(unit, &flag.name)),
     };
     if is_whole {
         return split::write_whole(seed.as_deref(), &rule.gives);

@@ -37,6 +37,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         negates_segments: true,
         describes_segments: true,
         splits: false,
+        weighs_variants: false,
         names_variants: false,
         sets_otherwise: true,
         falls_through: false,
@@ -57,9 +58,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     write,
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
-    seed: |spec, rule| {
-        vec![spec.member("salt"), rule.member("salt").or(rule.member("id")), rule.member("idType")]
-    },
+    seed: |spec, rule| vec![spec.member("salt"), salt_of(rule), rule.member("idType")],
     segment,
     code,
     fits: |_, text| is_version(text, 1..=4),
@@ -301,10 +300,11 @@ fn write_rule(writing: &Writing<'_>, pair: &Pair<'_>, position: usize) -> String
         (_, None) => {
             // The stored text counts, so that a seed that is used again gives another id.
             let id = salt(writing.seed, writing.node.text(), &position.to_string());
-            format!(
-                r#"{{"name":"{id}","id":"{id}","salt":"{id}","idType":{}}}"#,
-                quoted(rule.by.as_deref().unwrap_or(&unit))
-            )
+            let unit = rule.by.as_deref().unwrap_or(&unit);
+            let shared = writing.shared_seed(rule, |stored| salt_by(Node::of(&stored.source), unit));
+            // SDKs also hash the salt of the flag, so its name is as good as any, and outlasts its rules.
+            let salt = shared.map_or_else(|| quoted(&writing.old.name), |salt| salt.text().to_owned());
+            format!(r#"{{"name":"{id}","id":"{id}","salt":{salt},"idType":{}}}"#, quoted(unit))
         }
     };
     let mut members = Vec::new();
@@ -323,11 +323,25 @@ fn write_rule(writing: &Writing<'_>, pair: &Pair<'_>, position: usize) -> String
     set(&base, members)
 }
 
+fn salt_of(rule: Node<'_>) -> Option<Node<'_>> {
+    ["salt", "id"].into_iter().find_map(|key| rule.member(key).filter(|it| it.kind() == json::Kind::String))
+}
+
+/// `None` if the percentage of the rule goes by another unit.
+fn salt_by<'a>(rule: Node<'a>, unit: &str) -> Option<Node<'a>> {
+    let own = rule.member("idType").and_then(Node::string).unwrap_or(USER_ID.into());
+    if own.eq_ignore_ascii_case(unit) { salt_of(rule) } else { None }
+}
+
 fn adopt(_: Type, copy: Node<'_>, stored: Node<'_>, pairs: &[Option<usize>]) -> String {
     let stored_rules = items(stored.member("rules"));
     let rules = items(copy.member("rules")).into_iter().zip(pairs).map(|(rule, pair)| {
         let Some(old) = pair.and_then(|position| stored_rules.get(position)) else {
-            return rule.text().to_owned();
+            let unit = rule.member("idType").and_then(Node::string).unwrap_or(USER_ID.into());
+            let is_partial =
+                |it: &&Node<'_>| it.member("passPercentage").and_then(Node::number) != Some(100.0);
+            let shared = stored_rules.iter().filter(is_partial).find_map(|it| salt_by(*it, &unit));
+            return set(rule.text(), shared.map(|salt| ("salt", Some(salt.text().to_owned()))));
         };
         let mut members = as_in(*old, &["name", "id", "salt"]);
         members.push(("conditions", Some(conditions::adopt(rule, *old))));

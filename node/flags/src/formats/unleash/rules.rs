@@ -2,6 +2,7 @@
 //! passes.
 
 mod constraints;
+mod variants;
 
 use super::{SEGMENTS, is_time};
 use crate::json::text::quoted;
@@ -13,6 +14,7 @@ use crate::rule_model::grammar::{
 };
 use crate::rule_model::vocabulary::Vocabulary;
 use crate::rule_model::{Abilities, Flag, Kind, Rule, State, Takes, Test, ValueType};
+use variants::VARIANTS;
 
 pub(super) static GRAMMAR: Grammar = Grammar {
     abilities: Abilities {
@@ -23,6 +25,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
         negates_segments: false,
         describes_segments: true,
         splits: false,
+        weighs_variants: true,
         names_variants: false,
         sets_otherwise: false,
         falls_through: true,
@@ -63,6 +66,10 @@ const CONSTRAINTS: &str = "constraints";
 /// The title of the strategy at 0 % that stands for no rules, because a feature without a strategy is on for all users.
 const NO_USERS: &str = "No users yet";
 
+/// The constraints of a segment without members. Unleash's engine refuses an empty list of values, and would turn off each
+/// feature that uses the segment. No constraints would match all users.
+const NO_MEMBERS: &str = r#"[{"contextName":"userId","operator":"IN","values":["nobody"]},{"contextName":"userId","operator":"NOT_IN","values":["nobody"]}]"#;
+
 fn id(index: &Index, name: &str, kind: Kind, _: ValueType) -> Id {
     if kind == Kind::Flag {
         return Type::Feature.id(name);
@@ -86,37 +93,54 @@ fn blank(flag: &Flag, _: &str) -> String {
     match flag.kind {
         Kind::Segment => format!(r#"{{"name":{name},"constraints":[]}}"#),
         Kind::Flag => {
-            let strategy = placeholder(&flag.name);
+            let strategy = placeholder(&flag.name, None);
             format!(r#"{{"name":{name},"type":"release","enabled":true,"strategies":[{strategy}]}}"#)
         }
     }
 }
 
-fn placeholder(feature: &str) -> String {
-    let parameters = format!(r#"{{"rollout":"0","stickiness":"default","groupId":{}}}"#, quoted(feature));
-    format!(r#"{{"name":"flexibleRollout","title":"{NO_USERS}","parameters":{parameters},"constraints":[]}}"#)
+/// It keeps the variants of the `last` strategy for the next one.
+fn placeholder(feature: &str, last: Option<Node<'_>>) -> String {
+    let kept =
+        |key, default: &str| quoted(last.and_then(|it| parameter(it, key)).as_deref().unwrap_or(default));
+    let (unit, group) = (kept("stickiness", "default"), kept("groupId", feature));
+    let parameters = format!(r#"{{"rollout":"0","stickiness":{unit},"groupId":{group}}}"#);
+    let strategy = format!(
+        r#"{{"name":"flexibleRollout","title":"{NO_USERS}","parameters":{parameters},"constraints":[]}}"#
+    );
+    set(&strategy, last.map_or_else(Vec::new, |last| as_in(last, &[VARIANTS])))
+}
+
+fn parameter(strategy: Node<'_>, key: &str) -> Option<String> {
+    Some(strategy.member(PARAMETERS)?.member(key)?.string()?.into_owned())
 }
 
 fn read(source: &Source<'_>) -> Option<Flag> {
     let description = text(source.member("description"));
     if source.of_type == Type::Segment {
-        let conditions = items(source.member(CONSTRAINTS)).into_iter().map(constraints::read).collect();
-        let rule = Rule { conditions, source: source.node.text().to_owned(), ..Rule::default() };
+        let with = |constraints| Rule {
+            conditions: items(constraints).into_iter().map(constraints::read).collect(),
+            source: source.node.text().to_owned(),
+            ..Rule::default()
+        };
+        let rule = with(source.member(CONSTRAINTS));
+        let rules =
+            if rule.has_conditions_of(&with(Some(Node::of(NO_MEMBERS)))) { Vec::new() } else { vec![rule] };
         let name = segment_name(source.member("name"), source.name);
-        return Some(Flag { description, rules: vec![rule], ..Flag::boolean(Kind::Segment, &name) });
+        return Some(Flag { description, rules, ..Flag::boolean(Kind::Segment, &name) });
     }
     let strategies = items(source.member(STRATEGIES));
     let mut flag = Flag { description, ..Flag::boolean(Kind::Flag, source.name) };
     flag.rules = strategies.iter().map(|strategy| read_rule(*strategy)).collect();
-    match (&strategies[..], &flag.rules[..]) {
-        ([], _) => flag.rules.push(Rule { id: "all".to_owned(), ..Rule::default() }),
-        ([only], [rule]) if rule.share == 0.0 && text(only.member("title")) == NO_USERS => flag.rules.clear(),
-        _ => {}
+    if strategies.is_empty() {
+        flag.rules.push(Rule { id: "all".to_owned(), ..Rule::default() });
     }
-    flag.facts.detail = ["variants", "dependencies"].map(|key| detail(source.member(key))).join(",");
-    if !items(source.member("variants")).is_empty() || flag.rules.iter().any(|rule| !rule.detail.is_empty()) {
-        flag.notes.push("Users who get on may also get a variant, which only the JSON shows.".to_owned());
+    flag.facts.stock = variants::read(source.node, &mut flag.rules);
+    if matches!(strategies[..], [only] if flag.rules[0].share == 0.0 && text(only.member("title")) == NO_USERS)
+    {
+        flag.rules.clear();
     }
+    flag.facts.detail = [VARIANTS, "dependencies"].map(|key| detail(source.member(key))).join(",");
     // Even at 100 %, SDKs leave out the users who lack what the percentage goes by.
     if let Some(Rule { by: Some(unit), share: 100.0, conditions, .. }) = flag.rules.last()
         && conditions.is_empty()
@@ -193,7 +217,7 @@ fn read_rule(strategy: Node<'_>) -> Rule {
         }
     };
     let by = match &*name {
-        "flexibleRollout" => parameter("stickiness").filter(|it| !["default", "userId"].contains(&&**it)),
+        "flexibleRollout" => variants::unit(strategy),
         "gradualRolloutSessionId" => Some("sessionId".into()),
         "gradualRolloutRandom" => Some("random".into()),
         _ => None,
@@ -210,15 +234,14 @@ fn read_rule(strategy: Node<'_>) -> Rule {
         custom: share
             .is_none()
             .then(|| compact(&set(strategy.text(), [(CONSTRAINTS, None), (SEGMENTS, None)]))),
-        by: by.map(Into::into),
+        by,
         source: strategy.text().to_owned(),
-        detail: detail(find(&members, "variants")),
+        detail: detail(find(&members, VARIANTS)),
         ..Rule::default()
     }
 }
 
 fn write(writing: &Writing<'_>) -> String {
-    let name = &writing.old.name;
     let mut members = Vec::from_iter(writing.description());
     members.extend(writing.target("project"));
     match &writing.rules[..] {
@@ -226,42 +249,87 @@ fn write(writing: &Writing<'_>) -> String {
             members.push((CONSTRAINTS, Some(constraints::write(rule))))
         }
         [] if writing.old.rules.is_empty() => {}
-        [] => members.push((STRATEGIES, Some(list([placeholder(name)])))),
+        [] if writing.old.kind == Kind::Segment => members.push((CONSTRAINTS, Some(NO_MEMBERS.to_owned()))),
+        [] => {
+            let last = variants::example(writing.node, &writing.old.facts.stock.usual);
+            let strategy = placeholder(&writing.old.name, last.as_ref().map(variants::stored));
+            members.push((STRATEGIES, Some(list([strategy]))));
+        }
         // The rule that stands for no strategies.
         [all]
             if all.keeps_conditions()
                 && all.keeps_result()
                 && all.old.is_some_and(|it| it.source.is_empty()) => {}
-        rules => members.push((STRATEGIES, Some(list(rules.iter().map(|pair| write_rule(pair, name)))))),
+        rules => members.push((STRATEGIES, Some(list(rules.iter().map(|pair| write_rule(writing, pair)))))),
     }
     set(writing.node.text(), members)
 }
 
-fn write_rule(pair: &Pair<'_>, feature: &str) -> String {
-    let rule = pair.new;
-    let stored = pair.old.map_or("", |old| &old.source);
-    if pair.keeps_conditions() && pair.keeps_result() && !stored.is_empty() {
-        return stored.to_owned();
-    }
-    let base = match &rule.custom {
-        Some(custom) if !pair.keeps_result() => Node::of(custom),
-        _ => Node::of(stored),
+/// What a new strategy begins with: the group and the variants with which users keep what the stored ones give them.
+fn new_strategy(writing: &Writing<'_>, rule: &Rule) -> String {
+    let wanted = rule.variants();
+    let example = if wanted.is_empty() { None } else { variants::example(writing.node, wanted) };
+    let like = example.as_ref().map_or(Node::of("{}"), variants::stored);
+    let by = rule.by.as_ref().filter(|by| *by != GRAMMAR.vocabulary.user_id);
+    let group_of = |stored: &Rule| {
+        if stored.by.as_ref() == by { parameter(variants::stored(stored), "groupId") } else { None }
     };
+    let divides_alike = wanted.len() > 1 && !items(like.member(VARIANTS)).is_empty();
+    let group = if divides_alike {
+        parameter(like, "groupId")
+    } else {
+        writing.shared_seed(rule, group_of).or_else(|| parameter(like, "groupId"))
+    };
+    let group = ("groupId", Some(quoted(group.as_ref().unwrap_or(&writing.old.name))));
+    match variants::unit(like) {
+        // A rollout would leave out the users who lack the unit of the variants.
+        Some(unit) if divides_alike && rule.share == 100.0 && by.is_none() => {
+            let parameters = set("{}", [("stickiness", Some(quoted(&unit))), group]);
+            let variants = variants::write(wanted, writing.node, like, Some(unit));
+            set(r#"{"name":"default"}"#, [(PARAMETERS, Some(parameters)), (VARIANTS, variants)])
+        }
+        _ => {
+            let unit = quoted(rule.by.as_deref().unwrap_or("default"));
+            let parameters = set(r#"{"rollout":"0"}"#, [("stickiness", Some(unit)), group]);
+            let variants = variants::write(wanted, writing.node, like, by.cloned());
+            set(r#"{"name":"flexibleRollout"}"#, [(PARAMETERS, Some(parameters)), (VARIANTS, variants)])
+        }
+    }
+}
+
+fn write_rule(writing: &Writing<'_>, pair: &Pair<'_>) -> String {
+    let rule = pair.new;
+    let stored = pair.old.filter(|old| !old.source.is_empty());
+    let base = match (&rule.custom, stored) {
+        (_, Some(old)) if pair.keeps_conditions() && pair.keeps_result() => return old.source.clone(),
+        (Some(custom), _) if stored.is_none_or(|old| old.custom != rule.custom) => custom.clone(),
+        (_, Some(old)) => old.source.clone(),
+        (_, None) => new_strategy(writing, rule),
+    };
+    let base = Node::of(&base);
     let name = text(base.member("name"));
     let mut members = Vec::new();
-    if rule.custom.is_none() && (name != "default" || !pair.keeps_result()) {
+    if rule.custom.is_none() && (name != "default" || rule.share != 100.0) {
         let parameters = base.member(PARAMETERS).unwrap_or(Node::of("{}"));
-        let key = if pair.old.is_some_and(|old| old.custom.is_none()) { share_key(&name) } else { None };
+        let key = if stored.is_some_and(|old| old.custom.is_some()) { None } else { share_key(&name) };
         let mut changes = vec![(key.unwrap_or("rollout"), Some(format!("\"{}\"", rule.share.round() as u8)))];
         if key.is_none() {
             members.push(("name", Some(quoted("flexibleRollout"))));
             changes.push(("userIds", None));
             let defaults =
-                [("stickiness", rule.by.as_deref().unwrap_or("default")), ("groupId", feature)].into_iter();
-            let missing = defaults.filter(|(key, _)| parameters.member(key).is_none());
+                [("stickiness", rule.by.as_deref().unwrap_or("default")), ("groupId", &writing.old.name)];
+            let missing = defaults.into_iter().filter(|(key, _)| parameters.member(key).is_none());
             changes.extend(missing.map(|(key, value)| (key, Some(quoted(value)))));
         }
         members.push((PARAMETERS, Some(set(parameters.text(), changes))));
+    }
+    if stored.is_some_and(|old| old.variants() != rule.variants()) {
+        members.push((VARIANTS, variants::write(rule.variants(), writing.node, base, variants::unit(base))));
+        // The SDK for Node throws for variants without parameters, and SDKs disagree without a group.
+        if name == "default" && rule.share == 100.0 && parameter(base, "groupId").is_none() {
+            let parameters = base.member(PARAMETERS).map_or("{}", Node::text);
+            members.push((PARAMETERS, Some(set(parameters, [("groupId", Some(quoted(&writing.old.name)))]))));
+        }
     }
     let segments = rule.conditions.iter().filter_map(|condition| match &condition.test {
         Test::Segment { segment, .. } => Type::split(segment).map(|(_, number)| number),

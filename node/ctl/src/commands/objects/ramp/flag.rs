@@ -5,7 +5,7 @@ use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Edit, Objects, ed
 use meridian_client::{Client, Error};
 use serde_json::Value;
 
-use super::share::{Share, Users};
+use super::share::{NO_SAFE_VALUE, Share, Users};
 use crate::commands::environments;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -115,9 +115,13 @@ impl Flag {
     pub(super) fn share(&self, at: &EnvironmentName) -> Result<Share, CommandError> {
         Share::of(&self.rules, self.users).map_err(|why| {
             let (id, word) = (&self.id, shell_word(&self.id));
-            let edit = format!(
-                "repeat the conditions of one rule in `meridian flag rule add {at} {word} --share PERCENT`, or edit it on the flags page"
-            );
+            let edit = if why == NO_SAFE_VALUE {
+                format!("declare the old value with `meridian flag value {at} {word} --safe-value VALUE`")
+            } else {
+                format!(
+                    "repeat the conditions of one rule in `meridian flag rule add {at} {word} --share PERCENT`, or edit it on the flags page"
+                )
+            };
             if self.users == Users::EveryoneElse {
                 let edit = match Share::of(&self.rules, Users::OfRule) {
                     Ok(share) if share.condition().is_none() => {

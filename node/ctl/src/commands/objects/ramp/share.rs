@@ -120,7 +120,7 @@ impl Share {
 }
 
 const NO_DEFAULT: &str = "it has no default for the other users";
-const NO_SAFE_VALUE: &str = "no meridianSafeValue says which of its values is the new one";
+pub(super) const NO_SAFE_VALUE: &str = "no meridianSafeValue says which of its values is the new one";
 
 /// Takes out the leading rules of `flag allow` and `flag deny`, whose users a ramp leaves alone. A flag whose only
 /// rule lets a list in keeps that rule, because a ramp that is repeated must not reach all other users.

@@ -40,6 +40,9 @@ pub(super) const OPERATORS: [(Operator, &str); 23] = [
 /// The test of a rule for all users. The literal `true` would make the rule look like a stop.
 const ALWAYS: &str = r#"{"==":[1,1]}"#;
 
+/// The expression of a segment without rules. An empty `or` is an error in some providers.
+const NEVER: &str = r#"{"==":[0,1]}"#;
+
 /// The operator and the arguments of an object with one member.
 pub(super) fn operation(node: Node<'_>) -> Option<(Cow<'_, str>, Vec<Node<'_>>)> {
     let [(name, operand)] = <[_; 1]>::try_from(node.members()).ok()?;
@@ -56,6 +59,7 @@ pub(super) fn variable(node: Node<'_>) -> Option<String> {
 /// The tests of a segment's rules.
 pub(super) fn alternatives(node: Node<'_>) -> Vec<Node<'_>> {
     match operation(node) {
+        Some((name, _)) if name == "==" && compact(node.text()) == NEVER => Vec::new(),
         Some((name, arguments)) if name == "or" && !arguments.is_empty() && test(node).is_none() => arguments,
         _ => vec![node],
     }
@@ -219,7 +223,7 @@ pub(super) fn write_alternatives(rules: &[Pair<'_>]) -> String {
         _ if rules.len() > 1 => format!(r#"{{"and":{}}}"#, list(parts(pair))),
         _ => write(pair),
     };
-    joined("or", rules.iter().map(alternative).collect())
+    if rules.is_empty() { NEVER.to_owned() } else { joined("or", rules.iter().map(alternative).collect()) }
 }
 
 fn parts(pair: &Pair<'_>) -> Vec<String> {

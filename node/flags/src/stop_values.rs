@@ -5,7 +5,7 @@ use std::fmt;
 
 use meridian_model::pin::Numbered;
 
-use crate::formats::safe_value;
+pub use crate::formats::safe_value::declared;
 use crate::json::Node;
 use crate::objects::{Connection, Id, Index, Object, ObjectError, SAFE_VALUE, SafeValue, why_no_flag};
 use crate::pins::held;
@@ -38,13 +38,6 @@ impl fmt::Display for Doubt {
         };
         write!(f, "{cause}, and it declares no {SAFE_VALUE}")
     }
-}
-
-/// The canonical JSON of the safe value that a flag declares.
-pub fn declared(index: &Index, object: &Object) -> Option<String> {
-    // Spares most flags the parsing.
-    let text = Some(index.source(object)).filter(|text| text.contains(SAFE_VALUE))?;
-    Some(safe_value::chosen(object.of_type, Node::of(text))?.ok()?.json)
 }
 
 /// `None` if the flag declares a safe value or is an ordinary boolean, and for an object without a switch.

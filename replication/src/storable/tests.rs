@@ -125,7 +125,8 @@ async fn store_in(data_dir: &Path, proposals: Vec<Option<EntryPayload>>) -> meri
         Mutation::CreateEnvironment { environment: shop() },
     ];
     let payloads = setup.map(|mutation| checked(String::new(), mutation)).into_iter().chain(proposals);
-    let leader_id = LeaderId { term: u64::MAX, node_id: u64::MAX };
+    // A restore begins the next term.
+    let leader_id = LeaderId { term: u64::MAX - 1, node_id: u64::MAX };
     for (index, payload) in (0..).zip(payloads.flatten()) {
         let log_id = LogId { leader_id, index };
         let (vote, entries) = (Vote { leader_id, committed: true }, vec![Entry { log_id, payload }]);

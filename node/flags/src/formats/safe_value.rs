@@ -8,8 +8,8 @@ use crate::findings::rule;
 use crate::json::path::Path;
 use crate::json::text::entries;
 use crate::json::{Kind, Node};
-use crate::objects::Type;
 use crate::objects::stop::SafeValue;
+use crate::objects::{Index, Object, Type};
 
 /// `None` if the flag has none. The error continues "name" with the choices.
 pub(crate) fn chosen(of_type: Type, flag: Node<'_>) -> Option<Result<SafeValue, String>> {
@@ -17,6 +17,13 @@ pub(crate) fn chosen(of_type: Type, flag: Node<'_>) -> Option<Result<SafeValue, 
     let named_value = stopping(of_type)?.named_value;
     let by_name = stored.string().and_then(|name| named_value(flag, &name).ok());
     Some(by_name.map_or_else(|| named_value(flag, stored.text()), Ok))
+}
+
+/// The canonical JSON of the safe value that a flag declares.
+pub fn declared(index: &Index, object: &Object) -> Option<String> {
+    // Spares most flags the parsing.
+    let text = Some(index.source(object)).filter(|text| text.contains(SAFE_VALUE))?;
+    Some(chosen(object.of_type, Node::of(text))?.ok()?.json)
 }
 
 /// The safe value of a flag in plain JSON.

@@ -8,7 +8,7 @@ use super::values::{self, Typed, Values};
 use super::{Refused, grammar, named_users, no_rules, read, resolve};
 use crate::objects::Index;
 use crate::rule_model::grammar::Grammar;
-use crate::rule_model::{Condition, Flag, Rule, ValueType};
+use crate::rule_model::{Condition, Flag, Rule, ValueType, WeightedVariant};
 
 #[derive(Clone, Debug, Deserialize)]
 #[serde(rename_all = "snake_case", deny_unknown_fields)]
@@ -150,10 +150,7 @@ fn set_default(flag: &mut Flag, whole: Rule) {
         }
         Some(rule) if is_boolean || rule.rest() == 0.0 || rule.gives == variant => {
             (rule.share, rule.gives, rule.also) = (whole.share, whole.gives, whole.also);
-            // A plain `on` leaves the variants that the rule has.
-            if !whole.variants.as_ref().is_none_or(Vec::is_empty) {
-                rule.variants = whole.variants;
-            }
+            rule.variants = named(whole.variants);
         }
         None if is_boolean && is_default => {}
         // As a ramp does, because not every format has a default of on.
@@ -173,6 +170,7 @@ fn add_rule(
     if let Some(twin) = twin(flag, &rule) {
         // The stored rule keeps its salt, so a larger share keeps its users.
         let Rule { share, gives, also, variants, custom, by, .. } = rule;
+        let variants = named(variants);
         rule = Rule { share, gives, also, variants, custom, by, ..flag.rules.remove(twin) };
         place = Some(place.map_or(twin, |place| place - usize::from(twin < place)));
     } else if grammar.abilities.falls_through
@@ -183,6 +181,11 @@ fn add_rule(
     }
     flag.rules.insert(place.unwrap_or_else(|| usual_place(&flag.rules, &rule, denied)), rule);
     Ok(())
+}
+
+/// The variants for a stored rule, which keeps its own unless the edit names others.
+fn named(variants: Option<Vec<WeightedVariant>>) -> Option<Vec<WeightedVariant>> {
+    variants.filter(|variants| !variants.is_empty())
 }
 
 /// The position of the rule that has the same conditions.

@@ -73,7 +73,7 @@ pub(super) fn keep_sides(flag: &Flag, rule: &mut Rule) {
     let is_mirrored = flag.otherwise.as_ref() == Some(&present.gives)
         && present.rest() == 0.0
         && matches!(&present.also[..], [last] if last.gives == rule.gives);
-    if is_mirrored && rule.is_partial() && rule.also.is_empty() {
+    if is_mirrored && rule.share > 0.0 && rule.is_partial() {
         let own = Part { share: rule.share, gives: rule.gives.clone() };
         (rule.share, rule.gives, rule.also) = (rule.rest(), present.gives.clone(), vec![own]);
     }

@@ -6,13 +6,13 @@ use meridian_model::Shown;
 use serde::Deserialize;
 
 use super::{Refused, check};
+use crate::formats::safe_value;
 use crate::json::path::Quoted;
 use crate::json::text::{Layout, canonical, quoted};
 use crate::json::{Kind, Node};
 use crate::objects::{Index, ObjectError};
 use crate::rule_model::grammar::Grammar;
 use crate::rule_model::{Flag, ValueType, Variant};
-use crate::stop_values;
 use crate::stops::Stop;
 
 /// Begins the name of a variant that no person has named.
@@ -59,7 +59,7 @@ pub(super) fn as_safe_value(grammar: &Grammar, flag: &Flag, variant: &str) -> Op
 
 impl<'a> Values<'a> {
     pub(super) fn of(index: &'a Index, flag: &Flag) -> Self {
-        let safe = index.get(&flag.id).and_then(|object| stop_values::declared(index, object));
+        let safe = index.get(&flag.id).and_then(|object| safe_value::declared(index, object));
         let spare = flag.variants.iter().filter(|it| !flag.uses(&it.name)).map(|it| it.name.clone());
         Self { index, safe, spare: spare.collect() }
     }

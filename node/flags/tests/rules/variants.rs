@@ -111,6 +111,9 @@ fn rules_that_differ_need_a_named_variant() {
         assert_eq!(first_strategy(&adjust(&old, allow(Some("b"))))["variants"], json!([variant("b", 1_000)]));
         assert_eq!(first_strategy(&adjust(&old, allow(Some("on")))).get("variants"), None);
         adjust(&old, json!({"deny": {"users": ["u-1"]}}));
+        let grown =
+            adjust(&old, json!({"add_rule": {"conditions": [], "share": 10, "value": {"text": "on"}}}));
+        assert_eq!(first_strategy(&grown)["variants"], first_strategy(&old)["variants"]);
     }
 }
 

@@ -47,6 +47,11 @@ impl Alert {
         }
         if let Some(alerts) = sent.get_mut("alerts").and_then(Value::as_array_mut) {
             alerts.retain(|alert| alert["status"] != "resolved");
+            // The button "Test" of a contact point sends this alert.
+            if matches!(&alerts[..], [only] if only["labels"]["alertname"] == "TestAlert" && only["labels"]["instance"] == "Grafana")
+            {
+                return Err("this is Grafana's test notification");
+            }
             if !alerts.is_empty() && alerts.iter().all(is_about_its_query) {
                 return Err("the alert only reports that its query failed or returned no data");
             }
@@ -140,6 +145,16 @@ mod tests {
             let expected = Some(("alert Errors: firing".to_owned(), Some(1_000)));
             assert_eq!(read(&[&query, &real, &resolved]), expected, "{query}");
         }
+    }
+
+    #[test]
+    fn test_notification_of_grafana_does_not_count() {
+        let counts = |name, instance| {
+            let alert = json!({ "status": "firing", "labels": { "alertname": name, "instance": instance } });
+            Alert::of(json!({ "status": "firing", "alerts": [alert] })).is_ok()
+        };
+        assert!(!counts("TestAlert", "Grafana"));
+        assert!(counts("Errors", "Grafana") && counts("TestAlert", "shop-1"));
     }
 
     #[test]

@@ -12,8 +12,8 @@ from urllib.parse import quote
 import pytest
 from clients import SDKS
 from driver import Driver, Flag, Source
-from harness import demo_cluster, example, fetch, reserve_address, started, until
-from test_retreats import AT, FLAG_TYPES, USER_IDS, start_alertmanager
+from harness import TOKEN, demo_cluster, example, fetch, reserve_address, started, until
+from test_retreats import AT, FLAG_TYPES, USER_IDS, run_alertmanager, start_alertmanager
 
 USERS = 500
 
@@ -27,7 +27,7 @@ class Shop:
         self.users = [{USER_IDS[vendor]: f"user-{number}"} for number in range(USERS)]
         self.requests = Counter({(name, code): 0 for name in self.fails_from for code in (200, 500)})
         self.have = {name: set() for name in self.fails_from}
-        self.most = Counter()
+        self.most, self.without = Counter(), Counter()
 
     def serve(self):
         for name, answers in zip(self.fails_from, self.sdk.evaluate(self.flags, self.users), strict=True):
@@ -35,12 +35,13 @@ class Shop:
             assert have >= self.have[name] or self.requests[name, 500], f"users have lost {name}"
             self.have[name], self.most[name] = have, max(self.most[name], len(have))
             self.requests[name, 500 if len(have) >= self.fails_from[name] else 200] += len(have)
+            self.without[name] += USERS - len(have)
 
     def serve_until(self, condition, what):
         until(lambda: self.serve() or condition(), what, interval_s=0.5)
 
     def export(self, request):
-        requests = self.requests
+        requests, without = self.requests, self.without
 
         class Metrics(BaseHTTPRequestHandler):
             def do_GET(self):
@@ -49,6 +50,8 @@ class Shop:
                 self.end_headers()
                 for (flag, code), count in requests.items():
                     self.wfile.write(f'flag_requests_total{{flag="{flag}",value="true",code="{code}"}} {count}\n'.encode())
+                for flag, count in without.items():
+                    self.wfile.write(f'flag_requests_total{{flag="{flag}",value="false",code="200"}} {count}\n'.encode())
 
         server = HTTPServer(("127.0.0.1", 0), Metrics)
         threading.Thread(target=server.serve_forever, daemon=True).start()
@@ -56,12 +59,12 @@ class Shop:
         return f"127.0.0.1:{server.server_port}"
 
 
-def start_prometheus(keep, cluster, shop, alertmanager):
+def start_prometheus(keep, cluster, shop, alertmanager, rules=None):
     address = reserve_address()
     rule = {"alert": "CheckoutFails", "expr": 'rate(flag_requests_total{flag="checkout",code="500"}[1h]) > 0'}
-    Path("shop.yml").write_text(json.dumps({"groups": [{"name": "shop", "rules": [rule]}]}))
+    Path("shop.yml").write_text(rules or json.dumps({"groups": [{"name": "shop", "rules": [rule]}]}))
     Path("meridian.yml").write_text(cluster.meridian("slo", "rules"))
-    only_shop = {"source_labels": ["alertname"], "regex": "CheckoutFails", "action": "keep"}
+    only_shop = {"source_labels": ["alertname"], "regex": "Checkout.*", "action": "keep"}
     jobs = {"shop": [shop], "meridian": [node.admin for node in cluster.nodes]}
     config = {
         "global": {"scrape_interval": "1s", "evaluation_interval": "1s"},
@@ -102,4 +105,30 @@ def test_sound_flag_is_launched_and_broken_ones_are_stopped(isolated, binary, ke
 
     shop.fails_from["checkout"] = 0
     shop.serve_until(lambda: not shop.have["checkout"], "the stop by the alert")
+    assert "alert CheckoutFails" in cluster.meridian("flag", "history", AT, "checkout")
+
+
+def test_alerts_start_a_ramp_from_zero_and_stop_it(isolated, binary, keep, request):
+    cluster = keep(demo_cluster(binary, "first", learner="last"))
+    key = cluster.create_environment(AT)
+    for flag in "checkout", "search":
+        cluster.meridian("flag", "create", AT, flag, "--format", "flagd", "--wait")
+    driver = keep(closing(Driver(SDKS["flagd-python"])))
+    shop = Shop(keep(closing(driver.start(Source(key, cluster.grpc, cluster.http)))), "flagd")
+    shop.fails_from["checkout"] = USERS // 3
+    here = {
+        "https://meridian.internal:7403/rollout/shop/live": f"http://{cluster.nodes[0].admin}/rollout/{AT}",
+        "credentials_file: [^ ]+": f"credentials: {TOKEN}",
+        " +tls_config: .*\n": "",
+        "5m": "5s",
+        "30s": "1s",
+    }
+    rules, route = example("guide/ramps.md", "yaml", here, "An alert as the check").split("route:\n")
+    Path("alertmanager.yml").write_text(f"route:\n{route}")
+    start_prometheus(keep, cluster, shop.export(request), run_alertmanager(keep), rules)
+
+    cluster.meridian("flag", "ramp", AT, "checkout", "10,50,100", "--bake=8s", "--require=errors")
+    shop.serve_until(lambda: shop.most["checkout"], "the first step")
+    shop.serve_until(lambda: not shop.have["checkout"], "the stop")
+    assert USERS // 3 <= shop.most["checkout"] < USERS
     assert "alert CheckoutFails" in cluster.meridian("flag", "history", AT, "checkout")

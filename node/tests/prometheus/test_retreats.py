@@ -63,10 +63,15 @@ class Shop:
 
 def start_alertmanager(keep, cluster, action="abort"):
     """It calls each node, so that a follower forwards the action too."""
-    address, token = reserve_address(), {"authorization": {"credentials": TOKEN}}
+    token = {"authorization": {"credentials": TOKEN}}
     hooks = [{"url": f"http://{node.admin}/rollout/{AT}?action={action}", "http_config": token} for node in cluster.nodes]
     route = {"receiver": "abort", "group_wait": "0s", "group_interval": "1s", "repeat_interval": "1s"}
     Path("alertmanager.yml").write_text(json.dumps({"route": route, "receivers": [{"name": "abort", "webhook_configs": hooks}]}))
+    return run_alertmanager(keep)
+
+
+def run_alertmanager(keep):
+    address = reserve_address()
     options = ["--config.file=alertmanager.yml", "--storage.path=alerts", "--cluster.listen-address="]
     keep(started(["prometheus-alertmanager", *options, f"--web.listen-address={address}"], lambda: fetch(address, "/-/ready")))
     return address
@@ -102,7 +107,7 @@ def set_share(cluster, vendor, share):
     parameters = {"rollout": str(share), "stickiness": "default", "groupId": "checkout"}
     patch = {
         "statsig": {"rules": [rule | {"conditions": [{"type": "public", "idType": "userID"}]}]},
-        "flagd": {"targeting": {"fractional": [["on", share], ["off", 100 - share]]}},
+        "flagd": {"targeting": {"if": None, "fractional": [["on", share], ["off", 100 - share]]}},
         "unleash": {"strategies": [{"name": "flexibleRollout", "parameters": parameters, "constraints": []}]},
     }
     cluster.call("flag", "set", AT, "-", "--merge", stdin=json.dumps({"checkout": patch[vendor]}))

@@ -1,11 +1,11 @@
-//! Reads a file with one id per line, as editors, spreadsheets and databases save it.
+//! Reads a file of ids, as editors, spreadsheets and databases save it.
 //!
 //! The hash of a garbled id silently matches no user. So a line that cannot be an id refuses the whole file, and
 //! one that may be meant gets a warning. Double quotes, as in CSV, turn a refusal into a warning at most.
 
 mod doubt;
+mod table;
 
-use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use meridian_client::IdSet;
@@ -17,6 +17,7 @@ use crate::input;
 use crate::names::beginning;
 use crate::text::counted;
 use doubt::Doubt;
+use table::{Cell, Table};
 
 /// Longer than an email address.
 const MAX_ID_BYTES: usize = 256;
@@ -33,6 +34,7 @@ pub(crate) struct IdFile {
     /// At most one for each kind of doubt.
     pub(crate) warnings: Vec<Finding>,
     name: String,
+    heading: Option<String>,
 }
 
 /// The lines that raise one doubt.
@@ -42,34 +44,54 @@ struct Doubted {
     lines: usize,
 }
 
-/// Reads this file, or stdin for `-`.
-pub(crate) fn read(path: &str) -> Result<IdFile, CommandError> {
-    Ok(read_with_text(path)?.0)
+/// Reads this file, or stdin for `-`. `column` is the heading of its ids.
+pub(crate) fn read(path: &str, column: Option<&str>) -> Result<IdFile, CommandError> {
+    read_each(path, column, |_| {})
 }
 
 /// Like [`read`], with the ids as they are written.
-pub(crate) fn read_with_ids(path: &str) -> Result<(IdFile, Vec<String>), CommandError> {
-    let (file, text) = read_with_text(path)?;
-    Ok((file, lines(&text).filter_map(|(_, line)| id(line).ok()).map(Cow::into_owned).collect()))
+pub(crate) fn read_with_ids(path: &str, column: Option<&str>) -> Result<(IdFile, Vec<String>), CommandError> {
+    let mut ids = Vec::new();
+    Ok((read_each(path, column, |id| ids.push(id.to_owned()))?.filled()?, ids))
 }
 
-fn read_with_text(path: &str) -> Result<(IdFile, String), CommandError> {
+fn read_each(path: &str, column: Option<&str>, each: impl FnMut(&str)) -> Result<IdFile, CommandError> {
     let name = if path == "-" { "stdin" } else { path };
-    let refused = |why: String| {
-        CommandError::new(Kind::DocumentRefused, why)
-            .about(name)
-            .reason("invalid-id-list")
-            .hint("nothing was changed; export only the ids, as text, one per line. An id that is really written so needs double quotes")
+    let not_ids = |why| {
+        refused(name, why).hint("nothing was changed; export the ids as text or CSV. An id that is really written so needs double quotes")
     };
-    let text = input::text_file(path, MAX_FILE_BYTES, refused)?.ok_or_else(|| {
-        refused(format!("it has more than {MAX_FILE_BYTES} bytes: split it over several lists"))
+    let text = input::text_file(path, MAX_FILE_BYTES, not_ids)?.ok_or_else(|| {
+        not_ids(format!("it has more than {MAX_FILE_BYTES} bytes: split it over several lists"))
     })?;
-    Ok((parse(name, &text, MAX_IDS_PER_LIST).map_err(refused)?, text))
+    let table = Table::new(&text, column).map_err(|why| {
+        refused(name, why).hint("nothing was changed; export only the ids, one per line, or give `list` or `flag` their heading as --column NAME")
+    })?;
+    parse(name, &table, MAX_IDS_PER_LIST, each).map_err(not_ids)
+}
+
+fn refused(name: &str, why: String) -> CommandError {
+    CommandError::new(Kind::DocumentRefused, why).about(name).reason("invalid-id-list")
 }
 
 impl IdFile {
+    /// Refuses a file without ids, because a failed export leaves one.
+    pub(crate) fn filled(self) -> Result<Self, CommandError> {
+        if self.first.is_some() {
+            return Ok(self);
+        }
+        let below = self
+            .heading
+            .as_ref()
+            .map(|it| format!(" below its heading {:?}", beginning(it)))
+            .unwrap_or_default();
+        Err(refused(&self.name, format!("it has no ids{below}"))
+            .hint("nothing was changed; check the export. To make an ID list empty, use `list set` with --accept removed"))
+    }
+
     pub(crate) fn summary(&self) -> String {
-        let read = format!("read {} from {}", counted(self.ids.len(), "id"), self.name);
+        let column =
+            self.heading.as_ref().map(|it| format!("the column {:?} of ", beginning(it))).unwrap_or_default();
+        let read = format!("read {} from {column}{}", counted(self.ids.len(), "id"), self.name);
         match (&self.first, &self.last) {
             (Some(only), _) if self.ids.len() == 1 => format!("{read}: {only:?}"),
             (Some(first), Some(last)) => format!("{read}: first {first:?}, last {last:?}"),
@@ -88,39 +110,43 @@ impl IdFile {
     }
 }
 
-fn parse(name: &str, text: &str, max_ids: usize) -> Result<IdFile, String> {
-    let ids = lines(text).map(|(number, line)| match id(line) {
-        Ok(id) => Ok((number, id)),
-        Err(why) => Err(format!("line {number} is not an id, because {why}: {:?}", beginning(line))),
-    });
+fn parse(name: &str, table: &Table, max_ids: usize, mut each: impl FnMut(&str)) -> Result<IdFile, String> {
     let mut doubts = BTreeMap::new();
     let mut words = 0;
     let mut long_numbers = 0;
     let mut first = None;
-    let mut last = None;
-    let ids = ids.map(|read| {
-        let (number, id) = read?;
+    let mut last: Option<String> = None;
+    let ids = table.cells().map(|cell| {
+        let cell = cell?;
+        if let Some(why) = fault(&cell, table.has_columns()) {
+            return Err(cell.refusal(why));
+        }
+        let Cell { line, text: id, .. } = cell;
         if let Some(doubt) = Doubt::of(&id) {
-            let new = || Doubted { first_line: number, first_id: beginning(&id), lines: 0 };
+            let new = || Doubted { first_line: line, first_id: beginning(&id), lines: 0 };
             doubts.entry(doubt).or_insert_with(new).lines += 1;
+        }
+        if id.is_empty() {
+            return Ok(None);
         }
         words += usize::from(!id.bytes().all(|byte| byte.is_ascii_digit()));
         long_numbers += usize::from(doubt::is_long_number(&id));
-        first.get_or_insert_with(|| id.to_string());
-        last = Some(id.clone());
-        Ok(id)
+        first.get_or_insert_with(|| id.clone());
+        id.clone_into(last.get_or_insert_default());
+        each(&id);
+        Ok(Some(id))
     });
-    let ids: IdSet = ids.collect::<Result<_, String>>()?;
+    let ids: IdSet = ids.filter_map(Result::transpose).collect::<Result<_, String>>()?;
     if ids.len() > max_ids {
         return Err(format!(
             "it has {} ids, and a list holds {max_ids}: split it over several lists",
             ids.len()
         ));
     }
-    // One word above numbers is a heading in any language.
-    if let Some(first) =
-        first.as_deref().filter(|id| words == 1 && ids.len() > 1 && id.chars().all(char::is_alphabetic))
-    {
+    // One word above numbers may be a heading in any language, or an id such as `admin`.
+    if let Some(first) = first.as_deref().filter(|id| {
+        table.heading.is_none() && words == 1 && ids.len() > 1 && id.chars().all(char::is_alphabetic)
+    }) {
         doubts.entry(Doubt::Heading).or_insert(Doubted {
             first_line: 1,
             first_id: beginning(first),
@@ -129,8 +155,8 @@ fn parse(name: &str, text: &str, max_ids: usize) -> Result<IdFile, String> {
     }
     // Some long numbers end in zeros by chance. After a spreadsheet, all do.
     doubts.retain(|doubt, doubted| *doubt != Doubt::CutDigits || doubted.lines == long_numbers);
-    let last = last.map(Cow::into_owned);
-    let mut file = IdFile { ids, first, last, warnings: Vec::new(), name: name.to_owned() };
+    let heading = table.heading.clone();
+    let mut file = IdFile { ids, first, last, warnings: Vec::new(), name: name.to_owned(), heading };
     for (doubt, Doubted { first_line, first_id, lines }) in doubts {
         let more = if lines > 1 { format!(" and {} more", lines - 1) } else { String::new() };
         let message = format!("line {first_line}{more}: {first_id:?} {}", doubt.advice());
@@ -139,47 +165,29 @@ fn parse(name: &str, text: &str, max_ids: usize) -> Result<IdFile, String> {
     Ok(file)
 }
 
-/// The lines that have content, with their numbers.
-fn lines(text: &str) -> impl Iterator<Item = (u64, &str)> {
-    // Excel's "CSV (Macintosh)" ends lines with a carriage return.
-    let lines = text.split(if text.contains('\n') { '\n' } else { '\r' });
-    // Concatenated files have a byte order mark each.
-    let lines = (1u64..).zip(lines.map(|line| line.trim_start_matches('\u{feff}').trim()));
-    // A spreadsheet adds empty cells for the columns that it has once used.
-    let lines = lines.map(|(number, line)| (number, line.trim_end_matches([',', ';'])));
-    // In a file of one column, pandas and sqlite3 write an empty cell as two quotes.
-    lines.filter(|(_, line)| !matches!(*line, "" | "\"\""))
-}
-
-fn id(line: &str) -> Result<Cow<'_, str>, &'static str> {
-    if line.len() > MAX_ID_BYTES {
-        return Err("it has more than 256 bytes");
-    }
-    if let Some(quoted) = line.strip_prefix('"').and_then(|rest| rest.strip_suffix('"'))
-        && !quoted.replace("\"\"", "").contains('"')
-    {
-        return Ok(quoted.replace("\"\"", "\"").into());
-    }
-    let why = match line.as_bytes() {
+/// Why a cell cannot be an id.
+fn fault(Cell { text, is_quoted, .. }: &Cell<'_>, has_columns: bool) -> Option<&'static str> {
+    match text.as_bytes() {
+        _ if text.len() > MAX_ID_BYTES => Some("it has more than 256 bytes"),
+        _ if *is_quoted => None,
         [b'<', b'<', b'<', ..] | [b'=', b'=', b'=', ..] | [b'>', b'>', b'>', ..] => {
             Some("it marks a merge conflict")
         }
         [b'#', ..] | [b'/', b'/', ..] => Some("it is a comment or a spreadsheet's error value"),
         [b'<' | b'{' | b'[', ..] => Some("it looks like HTML or JSON"),
-        [b'(', ..] if line.ends_with(" rows)") || line.ends_with(" row)") => {
+        [b'(', ..] if text.ends_with(" rows)") || text.ends_with(" row)") => {
             Some("it is the footer of a table, which `psql -At` leaves out")
         }
-        _ if doubt::is_rounded(line) => Some("the export has rounded this number"),
-        _ => line.chars().find_map(|character| match character {
-            ',' | ';' | '\t' => Some("it has several columns"),
+        _ if doubt::is_rounded(text) => Some("the export has rounded this number"),
+        _ => text.chars().find_map(|character| match character {
+            ';' | '\t' if !has_columns => Some("it has more columns than the first line"),
             '"' => Some("its quotes do not enclose one id"),
             '!'..='~' => None,
             _ if character.is_whitespace() => Some("it has a space"),
             _ if doubt::is_invisible(character) => Some("it has an invisible character"),
             _ => None,
         }),
-    };
-    why.map_or(Ok(line.into()), Err)
+    }
 }
 
 #[cfg(test)]
@@ -190,6 +198,41 @@ mod tests {
     fn parse_bytes(bytes: &[u8], max_ids: usize) -> Result<IdFile, String> {
         let text = meridian_client::proto::text::decode(bytes).map_err(|error| error.to_string())?;
         parse("ids", &text, max_ids)
+    }
+
+    fn parse(name: &str, text: &str, max_ids: usize) -> Result<IdFile, String> {
+        super::parse(name, &Table::new(text, None)?, max_ids, |_| {})
+    }
+
+    #[test]
+    fn export_gives_the_column_that_its_heading_names() {
+        for text in [
+            "user_id\n1001\n1002\n",
+            "\u{feff}\r\n\"User ID\",,\r\n1001,,\r\n1002,,\r\n",
+            "user_id,plan\n1001,pro\n,\n1002\n",
+            "Name;Customer ID;Total\r\nLee, Ann;1001;1,5\r\n;1002;\r\n",
+            "\tname\tuserId\n0\t\t1001\n1\tBo\t1002",
+            "\"note\",\"email\",\"id\"\n\"a,\n\"\"b\"\"\",\"a@example.com\",\"1001\"\n,,1002",
+            ",user_id\n0,1001\n1,1002",
+            "sep=;\r\nid;plan\r\n1001;pro\r\n1002;free",
+            "plan, user_id\npro, 1001\nfree, 1002",
+        ] {
+            let file = parse("ids", text, 2).unwrap_or_else(|why| panic!("{text:?}: {why}"));
+            assert_eq!(
+                (file.ids, file.warnings),
+                (["1001", "1002"].iter().collect(), Vec::new()),
+                "{text:?}"
+            );
+        }
+    }
+
+    #[test]
+    fn named_column_decides_and_its_empty_cells_are_shown() {
+        let table = Table::new("user_id,Org\n1,acme\n\n2,\n", Some("org")).unwrap();
+        let file = super::parse("ids", &table, 9, |_| {}).unwrap();
+        assert_eq!(file.summary(), r#"read 1 id from the column "Org" of ids: "acme""#);
+        assert!(file.warnings[0].message.starts_with(r#"line 4: "" looks like an empty value"#));
+        assert!(Table::new("user_id\n1", Some("org")).is_err_and(|why| why.contains("no heading")));
     }
 
     #[test]
@@ -212,13 +255,16 @@ mod tests {
 
     #[test]
     fn id_file_keeps_doubtful_ids_and_warns_once_for_each_kind() {
-        let file = parse("ids", "user_id\n\n1001.0\n1002.0\n\"1.2E+15\"\n", 9).unwrap();
+        let file = parse("ids", "id\nuser_id\n1001.0\n1002.0\n\"1.2E+15\"\n", 9).unwrap();
         assert_eq!(file.ids, ["user_id", "1001.0", "1002.0", "1.2E+15"].iter().collect());
-        assert_eq!(file.summary(), r#"read 4 ids from ids: first "user_id", last "1.2E+15""#);
+        assert_eq!(
+            file.summary(),
+            r#"read 4 ids from the column "id" of ids: first "user_id", last "1.2E+15""#
+        );
         assert_eq!(
             file.warnings.iter().map(|warning| warning.message.as_str()).collect::<Vec<_>>(),
             [
-                r#"line 1: "user_id" looks like the heading of a column: export without headings"#,
+                r#"line 2: "user_id" looks like a heading, but is read as an id: remove that line if it is one"#,
                 r#"line 5: "1.2E+15" looks like a rounded number: export the column as text"#,
                 r#"line 3 and 1 more: "1001.0" is read with its decimal places: export the column as text or as integers"#,
             ]
@@ -234,12 +280,24 @@ mod tests {
     #[test]
     fn id_file_with_doubtful_content_names_the_cause() {
         for (bytes, expected) in [
-            (&b"a\r\n\r\nb,c"[..], "line 3 is not an id, because it has several columns: \"b,c\""),
-            (b"\"a\",\"b\"", "do not enclose one id"),
-            (b"user id", "a space"),
+            (
+                &b"a\r\n\r\nb,c"[..],
+                "line 3 is not an id, because it has more columns than the first line: \"b,c\"",
+            ),
+            (b"a\nb;c", "more columns"),
+            (b"\"a\",\"b\"", "several columns, and no heading"),
+            (b"1001,ID\n1002,DE", "several columns, and no heading"),
+            (b"id,user_id\n1,2", "both the columns \"id\" and \"user_id\""),
+            (b"email,org_id\na,2", "both the columns"),
+            (b"name,id\nLee, Ann,1", "line 2 is not an id, because it has more columns"),
+            (b"id,note\n1,\"a\n2,b\n", "line 2 is not an id, because its quotes"),
+            (b"\"a\"b", "do not enclose one id"),
+            (b"\"a\nb\"", "do not enclose one id"),
+            (b"id,plan\n1.2E+15,pro", "rounded"),
+            (b"Ann Lee", "a space"),
             (b"a\xe2\x80\x8b", "invisible"),
             (b"1.23457E+15", "rounded"),
-            (b"1,23457E+15", "rounded"),
+            (b"id;plan\n1,23457E+15;pro", "rounded"),
             (b"1.23457e+011", "rounded"),
             (b"1.23456789012E11", "rounded"),
             ("\u{202a}u1\u{202c}".as_bytes(), "invisible"),

@@ -176,7 +176,12 @@ fn id_list_commands_apply_all_or_nothing() {
     }
     with("add", "d\ne,f\n", &[]).fails(5, &["line 2 is not an id", "nothing was changed"]);
     with("remove", "a\nb", &[]).fails(5, &["removes 2 of the 3 ids", "--accept removed"]);
-    with("set", "", &["--over", "Beta"]).fails(5, &["removes 3 of the 3 ids"]);
+    with("set", "a", &["--over", "Beta"]).fails(5, &["removes 2 of the 3 ids"]);
+    for verb in ["add", "remove", "set"] {
+        with(verb, "user_id\n", &[]).fails(5, &["has no ids below its heading"]);
+    }
+    with("add", "id,user_id\n1,a", &[]).fails(5, &["both the columns", "--column NAME"]);
+    with("add", "id,user_id\n1,a", &["--column", "user_id"]).says(&["0 added"]);
     run("delete", &[]).fails(5, &["--accept removed"]);
     assert_eq!(run("check", &["a", "d"]).ok(), "ID  LISTED\na   yes\nd   no\n");
 
@@ -185,6 +190,7 @@ fn id_list_commands_apply_all_or_nothing() {
     assert_eq!(["added", "removed", "ids"].map(|field| replaced[field].clone()), [1, 2, 2]);
     let show = || cluster.meridian(&["list", "show", &at, "--output", "json"]).json();
     assert_eq!(show()["lists"][0]["ids"], 2);
+    with("set", "", &["--accept", "removed"]).says(&["0 in the list"]);
     run("delete", &["--accept", "removed"]).ok();
     assert_eq!(show(), json!({ "lists": [] }));
 

@@ -103,9 +103,12 @@ pub struct List {
 pub struct Ids {
     #[command(flatten)]
     pub list: List,
-    /// A file with one id per line, or - for stdin
+    /// A file with one id per line, a CSV file with a heading, or - for stdin
     #[arg(value_name = "FILE|-", default_value = "-")]
     pub file: String,
+    /// The heading of the file's column of ids [default: the only one with a name such as user_id]
+    #[arg(long, value_name = "NAME")]
+    pub column: Option<String>,
     /// A message for the audit log
     #[arg(long, short, default_value = "", hide_default_value = true)]
     pub message: String,
@@ -129,29 +132,30 @@ pub struct Removal {
 
 pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -> Result<(), Exit> {
     match command {
-        ListCommand::Add { ids: Ids { list, file, message, reason }, retry } => {
-            let file = read(&file, output)?;
+        ListCommand::Add { ids: Ids { list, file, column, message, reason }, retry } => {
+            let file = shown(id_file::read(&file, column.as_deref())?.filled()?, output);
             let mut change = ListChange::default();
             change.added = file.ids.to_bytes();
             output.show(
                 &list.write(client, change, options(message, reason, None), &retry).await?.of(file, output),
             )
         }
-        ListCommand::Remove { ids: Ids { list, file, message, reason }, removal, retry } => {
-            let file = read(&file, output)?;
+        ListCommand::Remove { ids: Ids { list, file, column, message, reason }, removal, retry } => {
+            let file = shown(id_file::read(&file, column.as_deref())?.filled()?, output);
             let mut change = ListChange::default();
             change.removed = file.ids.to_bytes();
             let mut changed =
                 list.write(client, change, options(message, reason, Some(removal)), &retry).await?;
-            if changed.removed == 0 && file.first.is_some() {
+            if changed.removed == 0 {
                 let message =
                     "the list has none of these ids: check their spelling, and the name of the list";
                 changed.warnings.push(file.warning("id-list/none-removed", message.to_owned()).into());
             }
             output.show(&changed.of(file, output))
         }
-        ListCommand::Set { ids: Ids { list, file, message, reason }, removal, pins } => {
-            let file = read(&file, output)?;
+        ListCommand::Set { ids: Ids { list, file, column, message, reason }, removal, pins } => {
+            let file = id_file::read(&file, column.as_deref())?;
+            let file = shown(if removal.accept.is_some() { file } else { file.filled()? }, output);
             let difference = Difference::of(client, list.name(), &file.ids).await?;
             let mut options = options(message, reason, Some(removal));
             pins.add_to(&mut options, None);
@@ -171,11 +175,10 @@ pub(crate) async fn run(client: &Client, command: ListCommand, output: Output) -
 }
 
 /// Shows how the file is read before the change, because a misread file also explains a refusal.
-fn read(path: &str, output: Output) -> Result<IdFile, CommandError> {
-    let file = id_file::read(path)?;
+fn shown(file: IdFile, output: Output) -> IdFile {
     output.note(&clean(&file.summary()));
     file.warnings.iter().for_each(|warning| output.note(&findings::line(&warning.clone().into())));
-    Ok(file)
+    file
 }
 
 fn options(message: String, Reason { reason }: Reason, removal: Option<Removal>) -> Options {

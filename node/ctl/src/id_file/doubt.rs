@@ -1,9 +1,23 @@
 //! The marks of an id that an export has changed. The cluster keeps only hashes, so it cannot show them later.
 
 /// The names that columns of ids usually have, in lower case and without separators.
-const HEADINGS: [&str; 14] = [
-    "id", "ids", "uid", "uuid", "guid", "user", "users", "userid", "userids", "username", "email", "emails",
-    "stableid", "value",
+const HEADINGS: [&str; 16] = [
+    "id",
+    "ids",
+    "uid",
+    "uuid",
+    "guid",
+    "user",
+    "users",
+    "userid",
+    "userids",
+    "username",
+    "email",
+    "emails",
+    "emailaddress",
+    "stableid",
+    "targetingkey",
+    "value",
 ];
 
 /// How databases, pandas, R and JavaScript print an empty value.
@@ -39,6 +53,7 @@ impl Doubt {
                 && fraction.trim_matches('0').is_empty()
         };
         Some(match id {
+            "" => Self::EmptyValue,
             _ if id.contains(is_invisible) => Self::Invisible,
             _ if id.contains(char::REPLACEMENT_CHARACTER) => Self::LostCharacter,
             _ if id.trim() != id => Self::Padded,
@@ -60,7 +75,7 @@ impl Doubt {
     /// Follows the id in a warning.
     pub(super) fn advice(self) -> &'static str {
         match self {
-            Self::Heading => "looks like the heading of a column: export without headings",
+            Self::Heading => "looks like a heading, but is read as an id: remove that line if it is one",
             Self::EmptyValue => "looks like an empty value: leave such rows out",
             Self::Ruler => "has no letter or digit: export without rulers and frames",
             Self::Columns => "is read as one id: if it is several columns, export only the ids",
@@ -111,14 +126,21 @@ fn is_grouped(id: &str) -> bool {
         && id.parse::<std::net::Ipv4Addr>().is_err()
 }
 
-fn is_heading(id: &str) -> bool {
+/// In lower case and without separators.
+pub(super) fn heading_word(heading: &str) -> String {
+    heading.replace(['_', '-', ' '], "").to_lowercase()
+}
+
+pub(super) fn is_heading(id: &str) -> bool {
     if id.contains(|c: char| c.is_ascii_digit() || c == '@') {
         return false;
     }
-    let word = id.replace(['_', '-', ' '], "").to_lowercase();
-    let is_camel_case = |end| id.strip_suffix(end).is_some_and(|rest| rest.chars().all(char::is_lowercase));
-    HEADINGS.contains(&word.as_str())
-        || ["_id", "_ID", " id", " ID"].iter().any(|end| id.ends_with(end))
+    let is_camel_case = |end| {
+        id.strip_suffix(end)
+            .is_some_and(|rest| rest.len() > 2 && rest.chars().skip(1).all(char::is_lowercase))
+    };
+    HEADINGS.contains(&heading_word(id).as_str())
+        || ["_id", "_ID", "_Id", " id", " ID", " Id"].iter().any(|end| id.ends_with(end))
         || ["Id", "ID"].into_iter().any(is_camel_case)
 }
 
@@ -129,7 +151,10 @@ mod tests {
     #[test]
     fn doubt_names_what_an_export_did() {
         for (doubt, ids) in [
-            (Some(Doubt::Heading), &["id", "user_id", "User ID", "userID", "customerId", "Email"][..]),
+            (
+                Some(Doubt::Heading),
+                &["id", "user_id", "User ID", "userID", "customerId", "AccountID", "Email"][..],
+            ),
             (Some(Doubt::EmptyValue), &["NULL", "\\N", "NaN", "None"]),
             (Some(Doubt::Ruler), &["-------", "```", "+----+"]),
             (Some(Doubt::Columns), &["u1|ann@example.com", "auth0|5f7c", "u1\tann"]),

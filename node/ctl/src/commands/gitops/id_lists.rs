@@ -54,7 +54,7 @@ pub(super) async fn compare(
 ) -> Result<Compared, CommandError> {
     let path = path.to_string_lossy();
     let about = |error: CommandError| error.about(&path);
-    let IdFile { ids: wanted, warnings, .. } = id_file::read(&path)?;
+    let IdFile { ids: wanted, warnings, .. } = id_file::read(&path, None)?;
     if checksum(client, list).await.map_err(about)? == Some(wanted.checksum()) {
         return Ok(Compared::Equal { checksum: wanted.checksum() });
     }

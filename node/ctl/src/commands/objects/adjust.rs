@@ -34,9 +34,12 @@ pub struct Users {
     /// The ids of users
     #[arg(value_name = "USER", required_unless_present = "from")]
     users: Vec<String>,
-    /// A file with one id on each line, or - for stdin
+    /// A file with one id per line, a CSV file with a heading, or - for stdin
     #[arg(long, value_name = "FILE|-")]
     from: Option<String>,
+    /// The heading of the file's column of ids [default: the only one with a name such as user_id]
+    #[arg(long, value_name = "NAME", requires = "from")]
+    column: Option<String>,
     /// Take these users off the list, so that the flag's other rules decide for them
     #[arg(long)]
     remove: bool,
@@ -179,7 +182,7 @@ impl Users {
             return Err(CommandError::new(Kind::Usage, "write the ids of users without `id=`").into());
         }
         if let Some(path) = &self.from {
-            let (file, more) = id_file::read_with_ids(path)?;
+            let (file, more) = id_file::read_with_ids(path, self.column.as_deref())?;
             output.note(&clean(&file.summary()));
             file.warnings.into_iter().for_each(|warning| output.note(&findings::line(&warning.into())));
             ids.extend(more);

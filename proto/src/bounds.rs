@@ -221,11 +221,12 @@ pub const MAX_QUEUED_CHANGES: usize = 64;
 /// All queued changes of an environment. Every member holds them in memory.
 pub const MAX_QUEUE_BYTES: usize = 256 << 10;
 
-pub const MAX_SCHEMA_BYTES: usize = 32 << 10;
+/// Below state version 10, this bound is 32 KiB, and that of all schemas 512 KiB.
+pub const MAX_SCHEMA_BYTES: usize = 256 << 10;
 
 /// Of one environment, as is the next bound.
 pub const MAX_SCHEMAS: usize = 1_000;
-pub const MAX_ALL_SCHEMAS_BYTES: usize = 512 << 10;
+pub const MAX_ALL_SCHEMAS_BYTES: usize = 1 << 20;
 
 /// A queued change is one row, which stays within [`MAX_SMALL_ROW_BYTES`].
 pub const MAX_QUEUED_CHANGE_BYTES: usize = 40 << 10;

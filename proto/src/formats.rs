@@ -49,6 +49,9 @@ pub const CREDENTIALS_STATE_VERSION: u32 = 9;
 /// The first [`STATE`] whose nodes all take rows above [`MAX_SMALL_ROW_BYTES`](crate::bounds::MAX_SMALL_ROW_BYTES) into a snapshot.
 pub const LARGE_ROWS_STATE_VERSION: u32 = 10;
 
+/// The first [`STATE`] whose leaders apply large and recursive schemas, and those of older drafts.
+pub const ALL_SCHEMAS_STATE_VERSION: u32 = 10;
+
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.
 pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;

@@ -110,8 +110,10 @@ pub mod rule {
         PIN_STOPS = meridian_proto::rule::PIN_STOPS;
         PIN_UNCHECKED = "pin/unchecked";
         PIN_UNUSED = "pin/unused";
+        SCHEMA_FORMAT = "schema/format";
         SCHEMA_INVALID = "schema/invalid";
         SCHEMA_MISMATCH = "schema/mismatch";
+        SCHEMA_REMOVED = "schema/removed";
         STOP_ENDED = meridian_proto::rule::STOP_ENDED;
         STOP_GROUPS = "stop/stored-groups";
         STOP_GUESSED = meridian_proto::rule::STOP_GUESSED;

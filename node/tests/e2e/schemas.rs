@@ -147,15 +147,57 @@ fn schema_that_checks_nothing_or_has_no_bound_is_refused() {
     for (schema, why) in [
         (json!({"properties": {"max": {"requierd": ["a"]}}}), "requierd"),
         (json!({"type": "interger"}), "at /type"),
-        (json!({"format": "e-mail"}), "would check nothing"),
-        (json!({"$ref": "file:///etc/hostname"}), "refer only to"),
-        (json!({"items": {"$ref": "#"}}), "refers to itself"),
-        (json!({"$defs": doubling, "$ref": "#/$defs/d0"}), "apply to one value"),
+        (json!({"$ref": "file:///etc/hostname"}), "not a place in this schema"),
+        (json!({"not": {"$ref": "#"}}), "refers to itself"),
+        (json!({"$defs": doubling, "$ref": "#/$defs/d0"}), "too many to check"),
         (json!({"pattern": "(a{100}){100}"}), "too large"),
-        (json!({"$schema": "http://json-schema.org/draft-07/schema#"}), "only draft 2020-12"),
     ] {
         at.admin.with_file("schema set ENV FILE --flag limits", &schema).fails(5, &[why]);
     }
+}
+
+#[test]
+fn value_that_fails_only_its_format_passes_with_a_warning() {
+    let at = Fixture::empty("schema-format");
+    at.run("flag create ENV opens --format flagd --value 09:00:00").ok();
+    at.write(
+        "time.json",
+        json!({"$schema": "http://json-schema.org/draft-07/schema#", "format": "time", "maxLength": 9}),
+    );
+    assert!(at.run("schema set ENV DIR/time.json --flag opens").stderr.contains("schema/format"));
+    at.run("flag value ENV opens 10:00:00").says(&["schema/format"]);
+    at.run("flag value ENV opens 10:00:00.000").fails(5, &["schema/mismatch"]);
+    at.run("flag value ENV opens 10:00:00.000 --schema DIR/time.json").fails(5, &["schema/mismatch"]);
+}
+
+#[test]
+fn schema_of_a_deleted_flag_binds_its_rollback_but_no_new_flag() {
+    let at = Fixture::empty("schema-deleted");
+    at.run("flag create ENV limit --format flagd --value 10").ok();
+    at.run("flag create ENV other").ok();
+    at.admin.with_file("schema set ENV FILE --flag limit", &json!({"maximum": 50})).ok();
+    at.run("flag delete ENV limit").ok();
+    at.run("flag rollback ENV limit --to 2").ok();
+    at.run("flag value ENV limit 60").fails(5, &["flag/limit"]);
+    at.run("flag delete ENV limit").ok();
+    at.run("flag create ENV limit --value 70").says(&["schema/removed"]);
+    at.run("flag value ENV limit 80").ok();
+}
+
+#[test]
+fn flag_that_returns_to_git_keeps_the_schema_of_its_file() {
+    let at = Fixture::empty("schema-returns");
+    std::fs::create_dir_all(at.path("ENV.schemas/flags")).unwrap();
+    at.write("ENV.schemas/flags/limit.json", json!({"maximum": 50}));
+    let apply = |name: &str, value: u64| {
+        at.write("ENV.flagd.json", json!({"flags": {name: {"state": "ENABLED", "variants": {"only": value}, "defaultVariant": "only"}}}));
+        at.run("apply DIR --accept removed")
+    };
+    apply("limit", 10).ok();
+    apply("other", 10).ok();
+    apply("limit", 60).fails(5, &["flag/limit"]);
+    apply("limit", 20).ok();
+    at.run("schema get ENV --flag limit").says(&["maximum"]);
 }
 
 #[test]
@@ -185,9 +227,23 @@ fn one_commit_changes_values_and_their_schema_and_a_missing_file_removes_nothing
 }
 
 #[test]
+fn schema_that_an_old_leader_would_refuse_needs_state_version_10() {
+    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "9")]);
+    cluster.seed_release(r#"{"max":5}"#);
+    let set = |schema: Value| {
+        cluster.meridian(&["schema", "set", "shop/live", file(schema.to_string()).path().to_str().unwrap()])
+    };
+    set(limits()).ok();
+    set(json!({"description": "a".repeat(50 << 10)})).fails(1, &["meridian upgrade finish"]);
+    set(json!({"format": "path"})).fails(1, &["meridian upgrade finish"]);
+}
+
+#[test]
 fn backup_holds_the_schemas() {
     let mut cluster = ManualCluster::seeded(1, r#"{"max":5}"#);
-    let (schema, directory) = (file(limits().to_string()), tempfile::tempdir().unwrap());
+    let mut largest = limits();
+    largest["description"] = "a".repeat((256 << 10) - 200).into();
+    let (schema, directory) = (file(largest.to_string()), tempfile::tempdir().unwrap());
     let backup = directory.path().join("backup").display().to_string();
     cluster.meridian(&["schema", "set", "shop/live", schema.path().to_str().unwrap()]).ok();
     cluster.meridian(&["backup", &backup]).ok();

@@ -50,11 +50,12 @@ pub(super) async fn check(
     new: Candidate<'_>,
 ) -> Result<Vec<Finding>, WriteError> {
     let Attempt { documents, write, .. } = *attempt;
+    let mut findings = Vec::new();
     if attempt.directory.schemas(&write.at).next().is_some() {
-        Box::pin(schemas::check(attempt, old, new.document)).await?;
+        findings = Box::pin(schemas::check(attempt, old, new.document)).await?;
     }
     let rules = rules(attempt, new.has_faults);
-    let mut findings = check_as_a_whole(attempt, old, new).await?;
+    findings.extend(check_as_a_whole(attempt, old, new).await?);
     let growth = checks::size(old.size_bytes, new.document.size_bytes, &rules.policy.unwrap_or_default());
     findings.extend(growth.map(|finding| rules.judge(finding)));
     if old.format != new.document.format {

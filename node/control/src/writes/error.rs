@@ -139,6 +139,10 @@ pub(crate) enum Conflict {
     )]
     PlansOff,
     #[error(
+        "nodes of 0.7.0 could not apply this schema, so it needs state version 10: run `meridian upgrade finish`"
+    )]
+    SchemaOff,
+    #[error(
         "{0} follows a mirror: take it out of the directory, or let an admin run `meridian mirror remove {0}`"
     )]
     Mirrored(EnvironmentRef),

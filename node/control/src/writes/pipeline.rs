@@ -221,6 +221,9 @@ impl<'a> Job<'a> {
         if !options.schemas.is_empty() {
             Box::pin(schemas::change(attempt, &mut prepared)).await?;
         }
+        if view.directory.schemas(&self.write.at).next().is_some() {
+            Box::pin(schemas::remove_inherited(attempt, &mut prepared)).await?;
+        }
         prepared.receipt.route = Some(route(kind, options, Stages::of(&view.directory, &self.write.at)));
         match (approvals::clear(attempt, &mut prepared).await, what) {
             (

@@ -1,41 +1,89 @@
 //! Checks a write against the schemas of its environment, and changes those (ADR 0063).
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_flags::findings::{Finding, rule};
+use meridian_flags::findings::{Finding, Severity, rule};
 use meridian_flags::objects::Index;
 use meridian_flags::rules;
-use meridian_flags::schemas::{DOCUMENT, Schema, subject};
+use meridian_flags::schemas::{DOCUMENT, Schema, are_portable, subject};
 use meridian_model::bounds::{MAX_ALL_SCHEMAS_BYTES, MAX_SCHEMAS};
 use meridian_model::facts::{ChangedIds, Origin, SchemaChange};
 use meridian_model::pin::names;
 use meridian_model::{Document, Format, Mutation, Release};
-use meridian_proto::formats::PENDING_STATE_VERSION;
+use meridian_proto::formats::{ALL_SCHEMAS_STATE_VERSION, PENDING_STATE_VERSION};
 use meridian_serve::objects;
 
 use super::attempt::{Attempt, Prepared};
-use super::{Conflict, WriteError};
+use super::{Conflict, Kind, WriteError};
 
 /// More would not fit into a refusal.
 const MAX_FINDINGS: usize = 10;
 
-/// Refuses the values that fail a schema, unless `old` has them too or the write changes that schema.
-pub(super) async fn check(attempt: &Attempt<'_>, old: &Release, new: &Document) -> Result<(), WriteError> {
+/// Refuses the values that fail a schema, unless `old` has them too or the write changes that schema. Returns the warnings.
+pub(super) async fn check(
+    attempt: &Attempt<'_>,
+    old: &Release,
+    new: &Document,
+) -> Result<Vec<Finding>, WriteError> {
     let Attempt { directory, documents, write, .. } = *attempt;
-    let is_replaced = |id: &str| write.options.schemas.iter().any(|it| it.id == id || names(&it.id, id));
-    let schemas = directory.schemas(&write.at).filter(|(id, _)| !is_replaced(id));
-    let schemas: Vec<_> = schemas.map(|(id, schema)| (id.to_owned(), schema.text.clone())).collect();
+    let is_replaced =
+        |id: &str, text: &str| asked_for(attempt, id).is_some_and(|it| it.text.as_deref() != Some(text));
+    let schemas = directory.schemas(&write.at).filter(|(id, schema)| !is_replaced(id, &schema.text));
+    let mut schemas: Vec<_> = schemas.map(|(id, schema)| (id.to_owned(), schema.text.clone())).collect();
     if schemas.is_empty() || write.only_rolls_back() {
-        return Ok(());
+        return Ok(Vec::new());
     }
-    let (old, new) = (documents.index_of(old).await?.ok(), index(attempt, new).await?);
+    let old = documents.index_of(old).await?.ok();
+    let inherited = inherited(attempt, new).await?;
+    schemas.retain(|(id, _)| !inherited.contains(id));
+    let new = index(attempt, new).await?;
     let work = move || {
         let is_changed = |id: &str| id == DOCUMENT || old.as_ref().is_none_or(|old| old.differs(&new, id));
         let changed = schemas.iter().filter(|(id, _)| is_changed(id));
         refuse(changed.flat_map(|(id, text)| findings(id, text, old.as_deref(), &[&new])))
     };
     documents.run(work).await
+}
+
+/// Removes the schema of a deleted flag when a new flag takes its name. Until then it stays, for a rollback of the deletion.
+pub(super) async fn remove_inherited(
+    attempt: &Attempt<'_>,
+    prepared: &mut Prepared,
+) -> Result<(), WriteError> {
+    let (Some(Mutation::Publish { document, .. }), Some(facts)) = (&prepared.mutation, &mut prepared.facts)
+    else {
+        return Ok(());
+    };
+    for id in inherited(attempt, document).await? {
+        let message =
+            format!("{} is new, so the schema of the deleted flag of that name is removed", subject(&id));
+        prepared.receipt.warnings.push(Finding::warning(rule::SCHEMA_REMOVED, message));
+        facts.schemas.push(SchemaChange { id, text: None });
+    }
+    Ok(())
+}
+
+/// The flags that a write creates, and that have a schema which the write does not bring along.
+async fn inherited(attempt: &Attempt<'_>, new: &Document) -> Result<BTreeSet<String>, WriteError> {
+    let Attempt { directory, documents, write, .. } = *attempt;
+    let mut ids: Vec<_> =
+        directory.schemas(&write.at).map(|(id, _)| id).filter(|id| *id != DOCUMENT).collect();
+    if ids.is_empty() || write.only_rolls_back() || !matches!(write.kind(), Kind::Document | Kind::Edit) {
+        return Ok(BTreeSet::new());
+    }
+    let served = documents.served_indexes(directory).await?;
+    ids.retain(|id| served.iter().all(|index| index.get(id).is_none()));
+    if ids.is_empty() || served.is_empty() {
+        return Ok(BTreeSet::new());
+    }
+    let new = index(attempt, new).await?;
+    ids.retain(|id| new.get(id).is_some() && asked_for(attempt, id).is_none());
+    Ok(ids.into_iter().map(str::to_owned).collect())
+}
+
+fn asked_for<'a>(attempt: &Attempt<'a>, id: &str) -> Option<&'a SchemaChange> {
+    attempt.write.options.schemas.iter().find(|it| it.id == id || names(&it.id, id))
 }
 
 /// Adds the write's own schemas to its facts. Each document that regions serve after the write must match them.
@@ -52,7 +100,9 @@ pub(super) async fn change(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Re
     };
     let stored = directory.schemas(at).map(|(id, schema)| (id.to_owned(), schema.text.clone())).collect();
     let asked = write.options.schemas.clone();
-    let changes = documents.run(move || changes(asked, stored, &served)).await?;
+    let state_version = directory.state_version();
+    let (changes, warnings) = documents.run(move || changes(asked, stored, &served, state_version)).await?;
+    prepared.receipt.warnings.extend(warnings);
     prepared.receipt.changed_schemas = changes.iter().map(|change| change.id.clone()).collect();
     prepared.facts = prepared.facts.take().or_else(|| attempt.pins().facts(Origin::Objects));
     if let Some(facts) = &mut prepared.facts {
@@ -65,12 +115,13 @@ pub(super) async fn change(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Re
     Ok(())
 }
 
-/// Those that change something, with the ids of their flags.
+/// Those that change something, with the ids of their flags, and the warnings about the served values.
 fn changes(
     asked: Vec<SchemaChange>,
     mut stored: BTreeMap<String, Arc<str>>,
     served: &[Arc<Index>],
-) -> Result<Vec<SchemaChange>, WriteError> {
+    state_version: u32,
+) -> Result<(Vec<SchemaChange>, Vec<Finding>), WriteError> {
     let invalid = |text: &str| WriteError::Invalid(text.to_owned());
     let mut changes = Vec::new();
     for SchemaChange { id: name, text } in asked {
@@ -96,15 +147,19 @@ fn changes(
             return Err(invalid(&format!("an environment can have {MAX_SCHEMAS} schemas")));
         }
     }
-    if stored.values().map(|text| text.len()).sum::<usize>() > MAX_ALL_SCHEMAS_BYTES {
+    let all_bytes = stored.values().map(|text| text.len()).sum();
+    if all_bytes > MAX_ALL_SCHEMAS_BYTES {
         return Err(invalid(&format!(
             "the schemas of an environment can have {MAX_ALL_SCHEMAS_BYTES} bytes together"
         )));
     }
     let served: Vec<_> = served.iter().map(|index| &**index).collect();
     let set = changes.iter().filter_map(|change| Some((&change.id, change.text.as_ref()?)));
-    refuse(set.flat_map(|(id, text)| findings(id, text, None, &served)))?;
-    Ok(changes)
+    let warnings = refuse(set.clone().flat_map(|(id, text)| findings(id, text, None, &served)))?;
+    if state_version < ALL_SCHEMAS_STATE_VERSION && !are_portable(set.map(|(_, text)| &**text), all_bytes) {
+        return Err(Conflict::SchemaOff.into());
+    }
+    Ok((changes, warnings))
 }
 
 fn findings(id: &str, text: &str, old: Option<&Index>, documents: &[&Index]) -> Vec<Finding> {
@@ -118,15 +173,23 @@ fn findings(id: &str, text: &str, old: Option<&Index>, documents: &[&Index]) -> 
         Ok(schema) => documents
             .iter()
             .map(|index| schema.check(id, old, index))
-            .find(|it| !it.is_empty())
+            .max_by_key(|found| found.first().map(|it| it.severity))
             .unwrap_or_default(),
         Err(why) => invalid(&why),
     }
 }
 
-fn refuse(findings: impl Iterator<Item = Finding>) -> Result<(), WriteError> {
-    let findings: Vec<_> = findings.take(MAX_FINDINGS).collect();
-    if findings.is_empty() { Ok(()) } else { Err(WriteError::Schema(findings)) }
+/// Returns the warnings if there is no error.
+fn refuse(findings: impl Iterator<Item = Finding>) -> Result<Vec<Finding>, WriteError> {
+    let mut warnings = Vec::new();
+    let errors = findings.filter(|finding| {
+        if finding.severity == Severity::Warning && warnings.len() < MAX_FINDINGS {
+            warnings.push(finding.clone());
+        }
+        finding.severity == Severity::Error
+    });
+    let errors: Vec<_> = errors.take(MAX_FINDINGS).collect();
+    if errors.is_empty() { Ok(warnings) } else { Err(WriteError::Schema(errors)) }
 }
 
 /// A check that cannot run refuses the write.

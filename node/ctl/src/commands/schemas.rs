@@ -3,6 +3,7 @@
 use std::io::{self, Write};
 
 use clap::{Args, Subcommand};
+use meridian_api::views::FindingView;
 use meridian_client::proto::admin_v2::{
     ListSchemasRequest, Mode, Options, Schema, WriteRequest, WriteResponse,
 };
@@ -16,11 +17,11 @@ use super::environments::PLANS_REVISION;
 use crate::error::{CommandError, Kind};
 use crate::exit::examples;
 use crate::flags::{Retry, or_empty};
-use crate::input;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::{age, clean, clean_json, size};
 use crate::view::{View, line, list};
+use crate::{findings, input};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum SchemaCommand {
@@ -35,7 +36,7 @@ pub enum SchemaCommand {
         #[arg(long)]
         set: bool,
     },
-    /// Set a schema of draft 2020-12. The served values must match it
+    /// Set a JSON Schema. The served values must match it
     #[command(after_help = examples!("meridian schema set shop/live limits.json --flag limits", "meridian schema set shop/prices prices.json"))]
     Set {
         #[command(flatten)]
@@ -227,15 +228,19 @@ async fn show_change(
     };
     let mut request = request(at, schemas, mode);
     request.request_id = retry.id();
-    let changed = client.write(request).await.map_err(|error| missing(error, at))?.changed_schemas;
+    let response = client.write(request).await.map_err(|error| missing(error, at))?;
+    let warnings: Vec<FindingView> = response.warnings.into_iter().map(Into::into).collect();
+    warnings.iter().for_each(|warning| output.note(&findings::line(warning)));
+    let changed = response.changed_schemas;
     let text = match &changed.iter().map(|id| subject(id)).collect::<Vec<_>>()[..] {
         [] => format!("unchanged: {at} has this schema"),
         [one] => format!("{verb} the schema of {one} in {at}"),
         several => format!("{verb} the schemas of {} in {at}", several.join(", ")),
     };
-    output.show(&line(json!({ "changed": changed, "validate_only": mode == Mode::DryRun }), |_, _| {
-        text.clone()
-    }))
+    output.show(&line(
+        json!({ "changed": changed, "validate_only": mode == Mode::DryRun, "warnings": warnings }),
+        |_, _| text.clone(),
+    ))
 }
 
 fn missing(error: Error, at: &EnvironmentName) -> CommandError {

@@ -2,9 +2,9 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_model::bounds::MAX_SCHEMA_BYTES;
 use serde_json::{Map, Value, json};
 
+use super::portable::MAX_BYTES;
 use super::values::values;
 use crate::objects::Index;
 
@@ -21,7 +21,7 @@ pub fn infer(index: &Index, id: &str) -> String {
     let placed = values(index, id);
     let values: Vec<_> = placed.iter().map(|it| &it.value).collect();
     let mut texts = (0..=MAX_DEPTH).rev().map(|depth| format!("{:#}\n", schema(&values, depth)));
-    texts.find(|text| text.len() <= MAX_SCHEMA_BYTES).unwrap_or_default()
+    texts.find(|text| text.len() <= MAX_BYTES).unwrap_or_default()
 }
 
 fn schema(values: &[&Value], depth: usize) -> Value {

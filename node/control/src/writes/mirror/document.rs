@@ -28,6 +28,7 @@ use crate::writes::documents::Documents;
 use crate::writes::log::Log;
 use crate::writes::pins::PinCheck;
 use crate::writes::publish::prepare_publish;
+use crate::writes::schemas;
 use crate::writes::validation::{Valid, id_lists, validate};
 use crate::writes::{NamedChange, Write, WriteError, approvals, queue};
 
@@ -164,6 +165,7 @@ async fn prepare_whole(
         Some(hold) => Ok(Err(hold)),
         None => {
             let mut prepared = prepare_publish(attempt, valid).await?;
+            Box::pin(schemas::remove_inherited(attempt, &mut prepared)).await?;
             approvals::clear(attempt, &mut prepared).await?;
             Ok(Ok(prepared))
         }

@@ -51,7 +51,7 @@ pub(crate) async fn drift(client: &Client, args: DriftArgs, output: Output) -> R
         drift.lists.push(DriftedList { summary: list.difference.summary, pins: list.pins });
     }
     for files in directory.schemas.chunk_by(|a, b| a.environment == b.environment) {
-        match schemas::compare(client, files).await? {
+        match schemas::compare(client, files).await?.differing {
             Some(differing) => drift.schemas.push(differing),
             None => drift.unchanged += 1,
         }

@@ -22,6 +22,7 @@ use super::schemas::{self, PlannedSchemas};
 use super::token::{Right, Token};
 use super::undone::{Item, Ledger, is_about_one_write};
 use crate::commands::rollout::definition::Policy;
+use crate::commands::schemas::SchemaText;
 use crate::error::{CommandError, Kind};
 use crate::input;
 use crate::names::EnvironmentName;
@@ -38,6 +39,9 @@ pub(super) struct Plan {
     pub(super) lists: Vec<PlannedList>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) schemas: Vec<PlannedSchemas>,
+    /// By environment. They go with its document, because a flag that returns without its schema loses that.
+    #[serde(skip)]
+    pub(super) equal_schemas: BTreeMap<String, Vec<SchemaText>>,
     pub(super) limits: Vec<ChangedQuota>,
     #[serde(flatten, skip_deserializing)]
     pub(super) rollouts: PolicyChanges,
@@ -155,8 +159,11 @@ pub(super) async fn make_plan(
     };
     for files in schemas.chunk_by(|a, b| a.environment == b.environment) {
         match schemas::compare(client, files).await {
-            Ok(Some(differing)) => plan.schemas.push(differing),
-            Ok(None) => plan.unchanged += 1,
+            Ok(schemas::Compared { differing, equal }) => {
+                plan.unchanged += usize::from(differing.is_none());
+                plan.schemas.extend(differing);
+                plan.equal_schemas.insert(files[0].environment.to_string(), equal);
+            }
             Err(error) => refuse(item(&files[0].environment, "schemas"), error)?,
         }
     }
@@ -343,6 +350,7 @@ impl Plan {
                     .iter()
                     .filter(|it| it.name() == name)
                     .flat_map(|it| it.schemas.clone())
+                    .chain(self.equal_schemas.get(&name).cloned().unwrap_or_default())
                     .collect(),
             };
             let policy = self.rollouts.policy_of(state, &name);

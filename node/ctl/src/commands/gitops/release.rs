@@ -56,7 +56,7 @@ pub(super) struct PlannedRelease {
     pub(super) document: String,
     /// Makes a repeated `apply` publish only once.
     pub(super) request_id: String,
-    /// Those that differ from their files. The document may match only these.
+    /// Those that have files. The document may match only these.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(super) schemas: Vec<SchemaText>,
     pub(super) readers: Readers,

@@ -25,11 +25,15 @@ pub(super) struct PlannedSchemas {
     pub(super) diff: String,
 }
 
-/// The files are those of one environment. `None` if the cluster has all of them.
-pub(super) async fn compare(
-    client: &Client,
-    files: &[SchemaFile],
-) -> Result<Option<PlannedSchemas>, CommandError> {
+pub(super) struct Compared {
+    /// `None` if the cluster has all of them.
+    pub(super) differing: Option<PlannedSchemas>,
+    /// As the cluster has them.
+    pub(super) equal: Vec<SchemaText>,
+}
+
+/// The files are those of one environment.
+pub(super) async fn compare(client: &Client, files: &[SchemaFile]) -> Result<Compared, CommandError> {
     let at = &files[0].environment;
     let stored = match schemas::fetch(client, at, None).await {
         Err(Error::NotFound { .. }) => Vec::new(),
@@ -37,6 +41,7 @@ pub(super) async fn compare(
     };
     let (project, environment) = at.parts();
     let mut planned = PlannedSchemas { project, environment, schemas: Vec::new(), diff: String::new() };
+    let mut equal = Vec::new();
     for SchemaFile { flag, path, .. } in files {
         let path = path.to_string_lossy();
         let wanted = schemas::read(flag.clone(), &path)?;
@@ -51,9 +56,11 @@ pub(super) async fn compare(
                 (&path, wanted.text.as_bytes()),
             );
             planned.schemas.push(wanted);
+        } else {
+            equal.push(SchemaText { text: now.to_owned(), ..wanted });
         }
     }
-    Ok((!planned.schemas.is_empty()).then_some(planned))
+    Ok(Compared { differing: (!planned.schemas.is_empty()).then_some(planned), equal })
 }
 
 impl PlannedSchemas {

@@ -5,7 +5,8 @@ use meridian_flags::objects::{Index, Object, Type};
 use meridian_flags::stop_values::is_group_of_users;
 use meridian_model::{KeyKind, SdkKey, Shown};
 use meridian_proto::text::utc;
-use meridian_serve::adoption::{Gathered, MAX_ID_BYTES, Subject};
+use meridian_serve::adoption::{Gathered, MAX_ID_BYTES, Span, Subject};
+use meridian_serve::protocols::has_start_values;
 
 /// An agent, an edge and a member each pass a name on only every ten minutes, so the last use may be this much later.
 const RESOLUTION_MS: u64 = 35 * 60 * 1_000;
@@ -14,6 +15,8 @@ const RESOLUTION_MS: u64 = 35 * 60 * 1_000;
 pub(crate) enum Verdict {
     Used,
     NotSeen,
+    /// Takes the place of `NotSeen` if the format [has start values](has_start_values).
+    MaybeInPages,
     NoEvidence,
 }
 
@@ -74,6 +77,9 @@ impl<'a> Evidence<'a> {
             (Verdict::Used, format!("{} refers to it", Shown(user)))
         } else if let Some(doubt) = self.doubt(object, &readers) {
             (Verdict::NoEvidence, doubt)
+        } else if has_start_values(self.index.format()) {
+            let why = "no server has checked it, but servers do not report the start values of pages";
+            (Verdict::MaybeInPages, why.to_owned())
         } else if let [_] = readers[..] {
             (Verdict::NotSeen, "the only key that reads it reports its use".to_owned())
         } else {
@@ -111,6 +117,7 @@ impl<'a> Evidence<'a> {
 
 fn doubt_of_key(key: &SdkKey, Gathered { record, .. }: &Gathered, start_ms: u64) -> Option<String> {
     let id = key.hash.id();
+    let is_in_period = |span: Span| span.last_ms + RESOLUTION_MS >= start_ms;
     let doubt = match record.get(Subject::Reports(id)) {
         _ if key.kind == KeyKind::Public || key.is_in_page() => {
             "is for browsers or apps, whose reports do not count".to_owned()
@@ -119,8 +126,11 @@ fn doubt_of_key(key: &SdkKey, Gathered { record, .. }: &Gathered, start_ms: u64)
         _ if record.get(Subject::ReadsAll(id)).is_some() => {
             "fetches all flags, and does not say which it uses".to_owned()
         }
+        _ if record.get(Subject::LegacySdk(id)).is_some_and(is_in_period) => {
+            "is used by a legacy SDK, which reports no check without an exposure".to_owned()
+        }
         None => "reads it, and reports nothing".to_owned(),
-        Some(span) if span.last_ms + RESOLUTION_MS < start_ms => {
+        Some(span) if !is_in_period(span) => {
             format!("has reported nothing since {}", utc(span.last_ms))
         }
         Some(span) if span.first_ms > start_ms && key.created_at_ms < start_ms => {

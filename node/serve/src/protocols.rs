@@ -30,6 +30,11 @@ impl Protocol {
     }
 }
 
+/// Whether the format's server SDKs can give all flags to a page as start values. No request shows that they do.
+pub fn has_start_values(format: Format) -> bool {
+    format == Format::Statsig
+}
+
 pub fn grpc_services() -> Vec<SdkService> {
     Protocol::all().filter_map(|protocol| protocol.grpc).collect()
 }

@@ -3,7 +3,7 @@
 use serde_json::{Value, json};
 
 use crate::support::agent::key;
-use crate::support::{Fixture, ManualCluster, http_post_with, until};
+use crate::support::{Fixture, ManualCluster, http_get_with, http_post_with, until};
 
 fn evaluate(address: &str, key: &str, path: &str) -> u16 {
     let bearer = format!("authorization: Bearer {key}");
@@ -81,6 +81,43 @@ fn dropped_report_is_no_evidence_and_a_used_flag_keeps_its_dependency() {
     until("the record covers the period", || judged("old")["verdict"] == "not_seen");
     report((0..10_001).map(|number| (format!("n{number}"), json!({"yes": 1, "no": 0}))).collect());
     assert!(judged("old")["why"].as_str().unwrap().contains("a report was dropped"));
+}
+
+#[test]
+fn statsig_flag_may_be_in_pages_and_a_legacy_sdk_gives_no_evidence() {
+    let at = Fixture::empty("unused-statsig");
+    for line in ["flag create ENV cart --format statsig", "flag create ENV old"] {
+        at.run(line).ok();
+    }
+    let key = format!("statsig-api-key: {}", at.cluster.key(&at.environment));
+    let report = |sdk_type: &str| {
+        let exposure = json!({"eventName": "statsig::gate_exposure", "metadata": {"gate": "cart"}});
+        let batch = json!({"events": [exposure], "statsigMetadata": {"sdkType": sdk_type}}).to_string();
+        http_post_with(&at.cluster.http["solo"], "/v1/log_event", &[&key], &batch).unwrap();
+    };
+    let judged = |name| of_flag(&at.admin.json("flag unused ENV --for 1s"), name);
+    report("statsig-server-core-python");
+    until("the record covers the period", || judged("old")["verdict"] != "no_evidence");
+    assert_eq!(judged("old")["verdict"], "maybe_in_pages");
+    report("py-server");
+    assert_eq!([&judged("cart")["verdict"], &judged("old")["verdict"]], ["used", "no_evidence"]);
+    assert!(judged("old")["why"].as_str().unwrap().contains("legacy SDK"));
+}
+
+#[test]
+fn unleash_frontend_api_with_a_servers_key_counts_as_use() {
+    let at = Fixture::empty("unused-frontend");
+    for line in ["flag create ENV cart --format unleash", "flag create ENV old"] {
+        at.run(line).ok();
+    }
+    let key = format!("authorization: {}", at.cluster.key(&at.environment));
+    let ask = |path: &str| assert_eq!(http_get_with(&at.cluster.http["solo"], path, &[&key]).unwrap().0, 200);
+    let judged = |name| of_flag(&at.admin.json("flag unused ENV --for 1s"), name);
+    ask("/api/frontend/features/cart");
+    assert_eq!(judged("cart")["verdict"], "used");
+    until("the record covers the period", || judged("old")["verdict"] == "not_seen");
+    ask("/api/frontend");
+    assert!(judged("old")["why"].as_str().unwrap().contains("fetches all flags"));
 }
 
 #[test]

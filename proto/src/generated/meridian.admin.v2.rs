@@ -2539,6 +2539,8 @@ pub enum UseVerdict {
     Unspecified = 0,
     Used = 1,
     NotSeen = 2,
+    /// No server has checked the flag, but Statsig's SDKs do not report the start values that they make for pages.
+    MaybeInPages = 3,
 }
 impl UseVerdict {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2550,6 +2552,7 @@ impl UseVerdict {
             Self::Unspecified => "USE_VERDICT_UNSPECIFIED",
             Self::Used => "USE_VERDICT_USED",
             Self::NotSeen => "USE_VERDICT_NOT_SEEN",
+            Self::MaybeInPages => "USE_VERDICT_MAYBE_IN_PAGES",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2558,6 +2561,7 @@ impl UseVerdict {
             "USE_VERDICT_UNSPECIFIED" => Some(Self::Unspecified),
             "USE_VERDICT_USED" => Some(Self::Used),
             "USE_VERDICT_NOT_SEEN" => Some(Self::NotSeen),
+            "USE_VERDICT_MAYBE_IN_PAGES" => Some(Self::MaybeInPages),
             _ => None,
         }
     }

@@ -93,7 +93,8 @@ pub enum ObjectCommand {
     /// Show which flags SDKs have used, and which have given everybody one value
     ///
     /// "Not seen" is no proof, because an application that reports nothing can share a key with one that does, and a yearly
-    /// job can miss the period.
+    /// job can miss the period. A Statsig flag is at most "maybe in pages", because servers do not report the start values
+    /// that they make for pages.
     #[command(after_help = examples!("meridian flag unused shop/live --for 30d"))]
     Unused(unused::Unused),
     /// Set the percentage of users that get a flag, or let the cluster raise it step by step while a check passes

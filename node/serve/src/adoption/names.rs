@@ -84,6 +84,11 @@ impl Names {
         if let Some(key) = key.filter(|_key| !lookups.is_empty()) {
             self.note(environment, Subject::Reports(key));
         }
+        if let Some(key) = key
+            && batch.is_of_legacy_sdk()
+        {
+            self.note(environment, Subject::LegacySdk(key));
+        }
         for (id, missed_in) in lookups {
             self.record(
                 environment,
@@ -111,6 +116,7 @@ impl Names {
             let own = match subject {
                 Subject::Reports(_) | Subject::AnyReport => Subject::Reports(key),
                 Subject::ReadsAll(_) => Subject::ReadsAll(key),
+                Subject::LegacySdk(_) => Subject::LegacySdk(key),
                 Subject::Object(_) | Subject::Gap => subject,
             };
             self.note(environment, own);

@@ -23,6 +23,8 @@ pub enum Subject<'a> {
     Reports(KeyId),
     /// A client with this key has fetched all flags, in a protocol without reports.
     ReadsAll(KeyId),
+    /// One of Statsig's legacy SDKs has sent events with this key.
+    LegacySdk(KeyId),
     /// A client with any key has reported a use. It outlasts rotations.
     AnyReport,
     /// A report was dropped.
@@ -56,6 +58,7 @@ impl<'a> Subject<'a> {
             ("reports", "") => Some(Self::AnyReport),
             ("reports", key) => key.parse().ok().map(Self::Reports),
             ("reads-all", key) => key.parse().ok().map(Self::ReadsAll),
+            ("legacy-sdk", key) => key.parse().ok().map(Self::LegacySdk),
             ("gap", "") => Some(Self::Gap),
             _ => Type::split(id).map(|_| Self::Object(id)),
         }
@@ -65,7 +68,7 @@ impl<'a> Subject<'a> {
     fn belongs_to(self, at: &EnvironmentRef, directory: &Directory) -> bool {
         match self {
             Self::Object(_) => false,
-            Self::Reports(key) | Self::ReadsAll(key) => {
+            Self::Reports(key) | Self::ReadsAll(key) | Self::LegacySdk(key) => {
                 directory.key_by_id(key).is_some_and(|it| it.environment == *at)
             }
             Self::AnyReport | Self::Gap => directory.environment(at).is_some(),
@@ -79,6 +82,7 @@ impl fmt::Display for Subject<'_> {
             Self::Object(id) => f.write_str(id),
             Self::Reports(key) => write!(f, "reports/{key}"),
             Self::ReadsAll(key) => write!(f, "reads-all/{key}"),
+            Self::LegacySdk(key) => write!(f, "legacy-sdk/{key}"),
             Self::AnyReport => f.write_str("reports"),
             Self::Gap => f.write_str("gap"),
         }
@@ -188,7 +192,10 @@ impl Table for Usage {
             records.remove(&at);
             return true;
         }
-        let is_gone = matches!(Subject::parse(id), Some(Subject::Reports(key) | Subject::ReadsAll(key)) if directory.key_by_id(key).is_none());
+        let is_gone = matches!(
+            Subject::parse(id),
+            Some(Subject::Reports(key) | Subject::ReadsAll(key) | Subject::LegacySdk(key)) if directory.key_by_id(key).is_none()
+        );
         is_gone && records.get_mut(&at).is_some_and(|record| record.rows.remove(id).is_some())
     }
 }

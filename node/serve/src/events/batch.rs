@@ -113,6 +113,8 @@ struct Envelope<'a> {
 struct Sdk<'a> {
     #[serde(borrow, rename = "sessionID")]
     session_id: Option<&'a RawValue>,
+    #[serde(rename = "sdkType")]
+    sdk_type: Option<&'a RawValue>,
 }
 
 #[derive(Debug, Deserialize)]
@@ -170,8 +172,17 @@ impl<'a> Batch<'a> {
 
     /// The id that an SDK gives itself when it starts.
     pub fn session_id(&self) -> Option<Cow<'a, str>> {
-        let sdk: Sdk<'a> = serde_json::from_str(self.metadata?.get()).ok()?;
-        sdk.session_id.map(text).filter(|id| !id.is_empty())
+        self.sdk()?.session_id.map(text).filter(|id| !id.is_empty())
+    }
+
+    /// Whether it names an SDK other than Server Core, which alone reports its checks without exposures.
+    pub(crate) fn is_of_legacy_sdk(&self) -> bool {
+        let sdk_type = self.sdk().and_then(|sdk| sdk.sdk_type);
+        sdk_type.is_some_and(|name| !text(name).starts_with("statsig-server-core"))
+    }
+
+    fn sdk(&self) -> Option<Sdk<'a>> {
+        serde_json::from_str(self.metadata?.get()).ok()
     }
 
     /// A batch of these events, with the metadata and the user of this one.

@@ -72,6 +72,7 @@ fn page(
         flag.set_verdict(match verdict {
             Verdict::Used => UseVerdict::Used,
             Verdict::NotSeen => UseVerdict::NotSeen,
+            Verdict::MaybeInPages => UseVerdict::MaybeInPages,
             Verdict::NoEvidence => UseVerdict::Unspecified,
         });
         (flag.id, flag.why, flag.last_used_ms) = (object.id.to_string(), why, last_used_ms);

@@ -50,6 +50,7 @@ struct Flag {
 #[serde(rename_all = "snake_case")]
 enum Verdict {
     NotSeen,
+    MaybeInPages,
     NoEvidence,
     Used,
 }
@@ -97,6 +98,7 @@ impl Verdict {
     fn words(self) -> &'static str {
         match self {
             Self::NotSeen => "not seen",
+            Self::MaybeInPages => "maybe in pages",
             Self::NoEvidence => "no evidence",
             Self::Used => "used",
         }
@@ -109,6 +111,7 @@ impl From<FlagUse> for Flag {
             verdict: match flag.verdict() {
                 UseVerdict::Used => Verdict::Used,
                 UseVerdict::NotSeen => Verdict::NotSeen,
+                UseVerdict::MaybeInPages => Verdict::MaybeInPages,
                 _ => Verdict::NoEvidence,
             },
             id: flag.id,

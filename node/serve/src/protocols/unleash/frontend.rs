@@ -6,6 +6,7 @@ use axum::response::{IntoResponse as _, Response};
 use bytes::Bytes;
 use meridian_evaluation::unleash::{Engine, Toggle, User};
 use meridian_evaluation::{Budget, Unreadable};
+use meridian_flags::objects::Type;
 use serde::Serialize;
 
 use super::metrics::{self, MAX_REGISTRATION_BYTES, Sender};
@@ -83,7 +84,7 @@ impl evaluations::Engine for Engine {
 }
 
 async fn toggles(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
-    respond(call, body, |engine, user, budget| {
+    respond(call, body, None, |engine, user, budget| {
         Ok(EvaluationResponse::new(&Toggles { toggles: engine.enabled(user, budget) }))
     })
     .await
@@ -92,16 +93,18 @@ async fn toggles(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
 /// Also gives a feature that is off, because after a 404 the application's default applies, which may be on.
 async fn toggle(call: &Call<'_>, body: Body) -> Result<Response, Refusal> {
     let name = call.segment("name").into_owned();
-    respond(call, body, move |engine, user, budget| {
+    respond(call, body, Some(&call.segment("name")), move |engine, user, budget| {
         let toggle = engine.toggle(&name, user, budget).ok_or_else(no_such_feature)?;
         Ok(EvaluationResponse::new(&SingleToggle { impression_data: toggle.impression_data, toggle }))
     })
     .await
 }
 
+/// `feature` is `None` if the client gets all features.
 async fn respond(
     call: &Call<'_>,
     body: Body,
+    feature: Option<&str>,
     evaluate: impl Fn(&Engine, &User, &mut Budget) -> Result<EvaluationResponse, Refusal> + Send + 'static,
 ) -> Result<Response, Refusal> {
     let reader = evaluation::admit(call).await?;
@@ -112,6 +115,8 @@ async fn respond(
         Bytes::copy_from_slice(call.head.uri.query().unwrap_or_default().as_bytes())
     };
     let access = &call.context.access;
+    // The metrics of this API are no evidence, even with a server's key.
+    access.record_use(&reader, feature.map(|name| (Type::Feature, name)));
     let served = served(&access.look_now(&reader, 0).await?.0)?.clone();
     let engine = access.evaluations.engine::<Engine>(&reader.environment, &served).await?;
     let address = call.from.map(|from| from.ip());

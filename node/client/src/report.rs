@@ -15,6 +15,7 @@ use tonic::metadata::MetadataValue;
 
 use crate::call::Caller;
 use crate::credential::Header;
+use crate::name::NAME_METADATA;
 use crate::peer::Peer;
 
 /// More than a node keeps, and far below its limit for a request.
@@ -118,7 +119,12 @@ impl Reporter {
     }
 
     /// Starts to send. `subject` names the environment and the client.
-    pub(crate) fn start(&self, caller: Arc<Caller>, subject: ReportConfigRequest) -> ReportTask {
+    pub(crate) fn start(
+        &self,
+        caller: Arc<Caller>,
+        subject: ReportConfigRequest,
+        name: Option<u64>,
+    ) -> ReportTask {
         let mut states = self.0.subscribe();
         let task = tokio::spawn(async move {
             loop {
@@ -127,7 +133,7 @@ impl Reporter {
                     biased;
                     changed = states.changed() => changed,
                     // Boxed, so that an idle watch does not hold the memory for this future.
-                    _ = Box::pin(send(&caller, subject.clone(), state)) => states.changed().await,
+                    _ = Box::pin(send(&caller, subject.clone(), name, state)) => states.changed().await,
                 };
                 if changed.is_err() {
                     return;
@@ -152,7 +158,7 @@ fn shortened(reason: &str) -> &str {
 }
 
 /// Sends the report that is due in this state, if any.
-async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Option<()> {
+async fn send(caller: &Caller, subject: ReportConfigRequest, name: Option<u64>, state: State) -> Option<()> {
     let State { version, rejected, rejects_old_too, has_recovered, obstacle, peer, token, asked } = state;
     let report = if asked.is_some_and(|(asked, _)| version < asked) {
         ReportConfigRequest { version: OBSTACLE_VERSION, rejected: Some(obstacle?), ..subject }
@@ -172,6 +178,9 @@ async fn send(caller: &Caller, subject: ReportConfigRequest, state: State) -> Op
             let Ok(mut stubs) = caller.stubs(&peer).await else { return Attempt::Failed };
             stubs.authorization = token.clone();
             let mut request = stubs.request(report.clone());
+            if let Some(name) = name {
+                request.metadata_mut().insert(NAME_METADATA, name.into());
+            }
             for (name, is_set) in [(OLD_TOO_METADATA, rejects_old_too), (RECOVERED_METADATA, has_recovered)] {
                 if is_set {
                     request.metadata_mut().insert(name, MetadataValue::from_static("true"));

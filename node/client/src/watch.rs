@@ -181,7 +181,9 @@ impl Watch {
     /// Lets the nodes take this watch for the successor of an earlier one that kept the same file. The path is absolute.
     #[doc(hidden)]
     pub fn keeping(mut self, file: &Path) -> Self {
-        self.name = file.parent().and_then(|directory| name::of_keeper(directory, file.file_name()?));
+        let lasting = file.parent().and_then(|directory| name::of_keeper(directory, file.file_name()?));
+        // With an operator token, nodes count only a watch that has a name.
+        self.name = lasting.or(Some(self.client_id));
         self
     }
 
@@ -279,7 +281,7 @@ impl Watch {
             let WatchConfigRequest { project, environment, .. } = self.message.clone();
             let subject =
                 ReportConfigRequest { project, environment, client_id: self.client_id, ..Default::default() };
-            self.reporter.start(self.stream.caller.clone(), subject)
+            self.reporter.start(self.stream.caller.clone(), subject, self.name)
         });
         self.progress =
             Progress { due: Some(Instant::now() + self.first_message_timeout), ..Progress::default() };

@@ -101,8 +101,8 @@ pub enum Command {
     /// Keep a local file up to date with an environment's document
     ///
     /// Writes each version beside the file, checks it, replaces the file in one step and reloads. The old file
-    /// stays in the state directory. With an SDK key, a failed check or reload is reported as a rejection, which can
-    /// revert a rollout. Nodes do not count a follower that has an operator token.
+    /// stays in the state directory. A failed check or reload is reported as a rejection, which fails `--wait`. With an
+    /// SDK key it can also revert a rollout, but never with an operator token.
     #[command(after_help = examples!(
         "meridian follow shop/production app.json --state-dir /var/lib/meridian-follow --check 'app --check-config {}' --reload 'systemctl reload app'"
     ))]

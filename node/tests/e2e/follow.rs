@@ -103,7 +103,7 @@ fn follow_that_fails_with_old_file_or_operator_token_reverts_nothing() {
     until("the node has the rejection", || {
         at.run("rollout wait ENV --wait-for 1s").stdout.contains("rejected version 2")
     });
-    at.says("rollout status ENV", 0, &["0 of 1", "no evidence yet"]);
+    at.says("rollout status ENV", 0, &["0 of 2", "no evidence yet"]);
     assert_eq!(at.served(), json!([2]));
     sick.kill();
     operator.kill();

@@ -214,6 +214,38 @@ fn few_rejections_give_a_warning_and_many_fail_also_twice_in_a_row() {
 }
 
 #[test]
+fn follow_with_a_token_counts_in_each_of_its_environments_and_watch_does_not() {
+    let places = ["waits-token-a", "waits-token-b"].map(Fixture::empty);
+    let publish = |at: &Fixture, text: &str| at.cluster.publish(&at.environment, "text", text, &["--wait"]);
+    let token = places[0].run("operator create ann-follows --role reader").ok();
+    let _clients = places.each_ref().map(|at| {
+        publish(at, "first").ok();
+        let mut watch = at.admin.start("watch ENV");
+        watch.line().unwrap();
+        (watch, follower(at, &token, "followed", "bad"))
+    });
+    for at in &places {
+        publish(at, "good").says(&["1 of 1 connected clients"]);
+        let waited = publish(at, "bad");
+        assert!(waited.code == 13 && waited.stderr.contains("ann-follows (token "), "{waited:#?}");
+    }
+}
+
+#[test]
+fn follow_with_a_token_reverts_no_rollout_but_fails_its_wait() {
+    let at = Fixture::empty("waits-token-staged");
+    let publish = |text: &str| at.cluster.publish(&at.environment, "text", text, &["--wait"]);
+    publish("first").ok();
+    at.run("rollout policy set brief-for-tokens --stages solo --bake 10s --guard service-level=off").ok();
+    at.run("rollout use ENV brief-for-tokens").ok();
+    let _client = follower(&at, &at.cluster.operator_token, "followed", "bad");
+    let waited = publish("bad");
+    assert!(waited.code == 13 && waited.stderr.contains("clients reject"), "{waited:#?}");
+    assert_eq!(at.run("get ENV").ok().trim(), "bad");
+    at.says("rollout status ENV", 0, &["done"]);
+}
+
+#[test]
 fn one_silent_client_among_several_holds_no_wait_but_two_do() {
     let at = Fixture::empty("waits-silent");
     let publish = |text: &str| at.cluster.publish(&at.environment, "text", text, &["--wait-for", "8s"]);

@@ -2549,7 +2549,7 @@ pub struct KeptCounts {
 /// A `ReportConfigRequest` with its metadata.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ClientReport {
-    /// The id of the SDK key that the client has shown, as a big-endian number.
+    /// The id of the SDK key or the token that the client has shown, as a big-endian number.
     #[prost(fixed64, tag = "1")]
     pub key: u64,
     #[prost(fixed64, tag = "2")]
@@ -2562,6 +2562,9 @@ pub struct ClientReport {
     pub rejects_old_too: bool,
     #[prost(bool, tag = "6")]
     pub has_recovered: bool,
+    /// `project/environment`. Only with a token, because that can read several.
+    #[prost(string, tag = "7")]
+    pub environment: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UptakeResponse {

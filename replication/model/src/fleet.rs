@@ -52,6 +52,10 @@ pub struct FirstTokens {
 impl FirstTokens {
     const MAX_RETIRED: usize = 1_000;
 
+    pub fn is_listed(&self, token: TokenPrefix) -> bool {
+        self.listed.contains(&token)
+    }
+
     pub fn is_retired(&self, token: TokenPrefix) -> bool {
         self.retired.contains(&token)
     }

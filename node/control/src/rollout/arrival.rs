@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_api::views::is_running;
 use meridian_model::rollout::{Rollout, RolloutState};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Name, Version};
+use meridian_model::{EnvironmentRef, KeyId, Name, Version};
 use meridian_proto::admin::RolloutProgress;
 use meridian_proto::admin::rollout::State;
 use meridian_proto::admin_v2::arrival::Verdict;
@@ -103,14 +103,19 @@ impl Survey {
 
         let mut additions = self.additions(at, asked);
         let reports = self.reports(at, asked, additions.reported_clients > 0);
-        // With stages, the guards decide.
-        let acceptance = if rollout.is_none() { reports.iter().map(Reports::acceptance).max() } else { None };
+        // With stages, the guards decide about the clients of SDK keys. Those of tokens are judged here when it is over.
+        let is_judged = |key: u64| {
+            let is_sdk_key = directory.known_key(KeyId(key.to_be_bytes())).is_some();
+            rollout.is_none_or(|rollout| rollout.state == RolloutState::Done && !is_sdk_key)
+        };
+        let acceptance =
+            reports.iter().filter(|((_, key), _)| is_judged(*key)).map(|(_, it)| it.acceptance()).max();
         let acceptance = acceptance.unwrap_or(Acceptance::Accepted);
         additions.is_rejected = acceptance == Acceptance::Rejected;
 
         let mut arrival = Arrival::default();
         arrival.set_verdict(verdict(goal, &progress, &additions, acceptance));
-        arrival.unanswered_clients = reports.iter().map(|it| it.unanswered).sum();
+        arrival.unanswered_clients = reports.values().map(|it| it.unanswered).sum();
         let is_new = directory.release(at, asked).is_some_and(|it| now_ms().abs_diff(it.time_ms) < PUSH_MS);
         let has_uncounted_edge = self
             .answers(at, asked, rollout)
@@ -132,7 +137,12 @@ impl Survey {
 
     /// Like the guard, it leaves out the rejections of clients that rejected the previous version too, but only if another client
     /// has accepted this one. No revert has taken the previous version away here, so a second broken version would otherwise pass.
-    fn reports(&self, at: &EnvironmentRef, version: Version, has_any_accepted: bool) -> Vec<Reports> {
+    fn reports(
+        &self,
+        at: &EnvironmentRef,
+        version: Version,
+        has_any_accepted: bool,
+    ) -> BTreeMap<(&Name, u64), Reports> {
         let mut sums = BTreeMap::<(&Name, u64), Reports>::new();
         for (node, counts) in self.answers(at, version, None) {
             let Some(counts) = counts else { continue };
@@ -157,7 +167,7 @@ impl Survey {
             }
             sum.unanswered += 1;
         }
-        sums.into_values().collect()
+        sums
     }
 }
 

@@ -4,6 +4,7 @@ use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::audit::{DONE, Record, action};
+use meridian_model::fleet::TokenPrefix;
 use meridian_model::state::Directory;
 use meridian_model::{KeyId, SdkKey};
 use meridian_proto::relay::{Absence, KeyRoster, VersionUptake};
@@ -37,9 +38,9 @@ pub(super) enum KeyState {
     Revoked,
 }
 
-/// Judges SDK keys and the tokens of edges.
+/// Judges SDK keys, and the tokens of edges and of `meridian follow`.
 pub(super) struct KeyStates<'a> {
-    /// A member's, because an edge keeps no expired keys.
+    /// A member's, because an edge keeps neither expired tokens nor the audit log.
     pub(super) directory: &'a Directory,
     /// Whether the last restore or recovery is less than [`LOST_KEYS_MS`] ago.
     pub(super) is_restored: bool,
@@ -62,7 +63,11 @@ impl<'a> KeyStates<'a> {
     pub(super) fn of(&self, key: u64) -> KeyState {
         let id = KeyId(key.to_be_bytes());
         let knows = |rows: &Directory| rows.known_key(id).is_some() || rows.known_operator(id).is_some();
-        if self.directory.key_by_id(id).is_some() || self.directory.operator_by_id(id).is_some() {
+        let is_first_token = self.directory.fleet().first_tokens().is_listed(TokenPrefix((key >> 32) as u32));
+        if is_first_token
+            || self.directory.key_by_id(id).is_some()
+            || self.directory.operator_by_id(id).is_some()
+        {
             KeyState::Valid
         } else if knows(self.directory) {
             KeyState::Expired

@@ -137,7 +137,7 @@ impl Survey {
                 sums.entry((region.clone(), counts.key)).or_default().add_baseline(counts.baseline.as_ref());
             }
         }
-        // The clients of a revoked key have not ended because of the version.
+        // The clients of a revoked key have not ended because of the version, and a person's `follow` must revert nothing.
         let knows_keys = self.directory.environment(at).is_some();
         sums.retain(|(_, key), _| {
             !knows_keys || self.directory.key_by_id(KeyId(key.to_be_bytes())).is_some()

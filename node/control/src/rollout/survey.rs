@@ -468,11 +468,13 @@ impl Survey {
         answers
     }
 
-    /// The beginning of a credential's id, with the label of an SDK key.
+    /// The beginning of a credential's id, with the label of an SDK key or the name of a token.
     pub(super) fn key_name(&self, key: u64) -> String {
         let id = format!("{:08x}", key >> 32);
-        match self.directory.known_key(KeyId(key.to_be_bytes())) {
-            Some(key) if !key.label.is_empty() => format!("{:.40} ({id})", key.label),
+        let key = KeyId(key.to_be_bytes());
+        match (self.directory.known_key(key), self.directory.known_operator(key)) {
+            (Some(key), _) if !key.label.is_empty() => format!("{:.40} ({id})", key.label),
+            (_, Some(token)) => format!("{:.40} (token {id})", token.name),
             _ => id,
         }
     }

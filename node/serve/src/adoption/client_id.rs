@@ -24,6 +24,8 @@ pub struct ClientId {
     pub name: u64,
     /// It answers each request for a report.
     pub promises_reports: bool,
+    /// It is `meridian follow`, or an agent. Only those send a lasting name.
+    pub keeps_file: bool,
     pub is_reconnect: bool,
     /// It has named another region than this node's as its own.
     pub is_cross_region: bool,
@@ -40,6 +42,7 @@ impl ClientId {
         Self {
             id: id.unwrap_or(0),
             promises_reports: is_true(REPORTS_METADATA),
+            keeps_file: headers.contains_key(NAME_METADATA),
             is_reconnect: is_true(RECONNECT_METADATA),
             ..Self::of_session(headers)
         }

@@ -1,6 +1,7 @@
 //! The streams and pollers of this node, by environment and SDK key.
 //!
-//! Operator tokens and the keys of jobs never get here. Each key has its own lock, and a push takes none of them.
+//! The token of a `meridian follow` takes the place of a key. Other readers with tokens, and the keys of jobs, never get here.
+//! Each key has its own lock, and a push takes none of them.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::IpAddr;
@@ -43,7 +44,7 @@ pub(crate) const MAX_POLLERS: usize = 100_000;
 /// Above this many keys, those without clients lose their history.
 const MAX_KEYS: usize = 16_384;
 
-/// An SDK key whose clients count.
+/// An SDK key or a token whose clients count.
 #[derive(Clone, Copy)]
 pub struct Counted<'a> {
     pub at: &'a EnvironmentRef,
@@ -83,8 +84,8 @@ pub struct Clients {
 
 #[derive(Default)]
 struct Index {
-    /// Bounded by the keys of the cluster. A hash map, because every poll looks here. A key that was imported into
-    /// another environment has a ledger in each, and this is the one of its last request.
+    /// Bounded by the keys of the cluster. A hash map, because every poll looks here. A token, and a key that was
+    /// imported again, can have a ledger in several environments, and this is the one of its last request.
     keys: foldhash::HashMap<u64, Arc<Key>>,
     environments: BTreeMap<EnvironmentRef, Environment>,
     quotas: BTreeMap<Name, Arc<Quota>>,
@@ -139,6 +140,16 @@ pub(super) struct Key {
 }
 
 impl Key {
+    fn report_of(&self, client_id: u64, report: Report<'_>) -> bool {
+        if client_id != 0
+            && let Some(stream) = self.ledger.lock().stream_of(client_id)
+        {
+            self.report(&mut stream.lock(), report);
+            return true;
+        }
+        false
+    }
+
     fn report(&self, stream: &mut Stream, report: Report<'_>) {
         stream.report(report);
         if stream.rejected.is_some() {
@@ -264,14 +275,20 @@ impl Clients {
 
     /// Applies a report to the client's newest stream, and returns whether it has one.
     pub fn report(&self, key: u64, client_id: u64, report: Report<'_>) -> bool {
-        if client_id != 0
-            && let Some(key) = self.index.read().keys.get(&key)
-            && let Some(stream) = key.ledger.lock().stream_of(client_id)
-        {
-            key.report(&mut stream.lock(), report);
-            return true;
-        }
-        false
+        self.index.read().keys.get(&key).is_some_and(|key| key.report_of(client_id, report))
+    }
+
+    /// Like [`Self::report`], for a token, which may have streams in several environments.
+    pub(super) fn report_in(
+        &self,
+        at: &EnvironmentRef,
+        token: u64,
+        client_id: u64,
+        report: Report<'_>,
+    ) -> bool {
+        let index = self.index.read();
+        let key = index.environments.get(at).and_then(|environment| environment.keys.get(&token));
+        key.is_some_and(|key| key.report_of(client_id, report))
     }
 
     /// Records a poll. `counted` runs only for a key that is new to this node, and says if its clients count.

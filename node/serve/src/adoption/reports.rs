@@ -15,11 +15,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 
 use super::record::MAX_REASON_BYTES;
-use super::{AdoptionTracker, Report};
+use super::{AdoptionTracker, Report, parse};
 
 const BATCH_TIME: Duration = Duration::from_millis(50);
 
-/// 10,000 reports a second, in messages of 84 KB at most. The client of a further report repeats it.
+/// 10,000 reports a second, in messages of 150 KB at most. The client of a further report repeats it.
 const MAX_REPORTS: usize = 512;
 
 /// The reports that wait for the next batch. Clones share them.
@@ -71,7 +71,10 @@ impl AdoptionTracker {
             (OBSTACLE_VERSION, Some(reason)) => Report::Obstacle(reason),
             (version, Some(reason)) => Report::Rejected { version, reason, old_too: report.rejects_old_too },
         };
-        self.clients.report(report.key, report.client_id, content)
+        match parse(&report.environment) {
+            Some(at) => self.clients.report_in(&at, report.key, report.client_id, content),
+            None => self.clients.report(report.key, report.client_id, content),
+        }
     }
 }
 

@@ -1,4 +1,6 @@
 //! Hands the readers that count to the guards of rollouts: those with an SDK key that is neither public nor a job's.
+//!
+//! A `meridian follow` with a token counts too, but only for waits, because the guards judge only the groups of SDK keys.
 
 use std::hash::BuildHasher as _;
 use std::net::SocketAddr;
@@ -15,12 +17,17 @@ use super::access::{Access, Reader};
 use super::payloads::Held;
 use super::rare_header::rare_header;
 use super::visible::Visible;
-use crate::adoption::{Counted, Delivery, Holds, Poll, SESSION_IDS, UNKNOWN_VERSION, stable_hash};
+use crate::adoption::{ClientId, Counted, Delivery, Holds, Poll, SESSION_IDS, UNKNOWN_VERSION, stable_hash};
 use crate::auth::Holder;
 
 impl Reader {
     fn key_id(&self) -> Option<u64> {
         let Holder::Key(hash) = &self.holder else { return None };
+        Some(u64::from_be_bytes(hash.id().0))
+    }
+
+    fn token_id(&self) -> Option<u64> {
+        let (Holder::Operator(hash) | Holder::Configured(hash)) = &self.holder else { return None };
         Some(u64::from_be_bytes(hash.id().0))
     }
 
@@ -32,6 +39,14 @@ impl Reader {
             KeyKind::Job | KeyKind::Public => return None,
         };
         Some(Counted { at: &self.environment, id, is_canary })
+    }
+
+    /// Leaves out the other streams of tokens, because no program depends on a person's `meridian watch`.
+    pub(crate) fn counted_stream(&self, directory: &Directory, client: ClientId) -> Option<Counted<'_>> {
+        match self.token_id() {
+            Some(id) => client.keeps_file.then_some(Counted { at: &self.environment, id, is_canary: false }),
+            None => self.counted(directory),
+        }
     }
 }
 
@@ -70,7 +85,7 @@ impl Access {
         );
     }
 
-    /// Returns false if the client should repeat the report, because its key counts and its stream was not found.
+    /// Returns false if the client should repeat the report, because its stream counts and was not found.
     pub(crate) async fn count_report(
         &self,
         reader: &Reader,
@@ -78,7 +93,8 @@ impl Access {
         headers: &HeaderMap,
     ) -> bool {
         let counted = reader.counted(&self.replica.catalog().view().directory);
-        let Some(Counted { id: key, .. }) = counted else { return true };
+        let token = reader.token_id();
+        let Some(key) = token.or(counted.map(|counted| counted.id)) else { return true };
         let report = ClientReport {
             key,
             client_id: request.client_id,
@@ -86,8 +102,11 @@ impl Access {
             rejected: request.rejected,
             rejects_old_too: headers.contains_key(OLD_TOO_METADATA),
             has_recovered: headers.contains_key(RECOVERED_METADATA),
+            environment: token.map(|_| reader.environment.to_string()).unwrap_or_default(),
         };
-        self.adoption.deliver_report(&self.replica, &reader.environment.project, report).await
+        let is_found = self.adoption.deliver_report(&self.replica, &reader.environment.project, report).await;
+        // Asked last, because the `follow` of 0.7.0 names itself only on its stream.
+        is_found || token.is_some() && !ClientId::from_headers(headers).keeps_file
     }
 }
 

@@ -224,7 +224,7 @@ impl<F: Feed> Watch<F> {
     pub(crate) fn tracked(mut self, from: Option<SocketAddr>, client: ClientId) -> Self {
         let view = self.access.replica.catalog().view();
         let (reader, clients) = (&self.reader, &self.access.adoption.clients);
-        let Some(key) = reader.counted(&view.directory) else { return self };
+        let Some(key) = reader.counted_stream(&view.directory, client) else { return self };
         let client = ClientId { is_cross_region: reader.home.is_some(), ..client };
         self.tracked = Some(clients.open(key, from.map(|from| from.ip()), client));
         self

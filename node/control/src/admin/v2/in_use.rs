@@ -26,7 +26,7 @@ pub(super) async fn must_be_unused(
     let keys: Vec<_> = directory.keys_of(at).map(|key| key.hash.id()).collect();
     let head = directory.head(at);
     let edges = async {
-        // Edges count only the clients of keys.
+        // Without keys, only operators can read, so an edge that is down stops no cleanup.
         if keys.is_empty() {
             return Vec::new();
         }

@@ -187,7 +187,12 @@ impl Receiver {
         self.decoder = Decoder::with_documents_of(catalog.region().clone(), &catalog.view());
         self.is_in_step = false;
         let held = self.decoder.held().flat_map(|digest| digest.0).collect::<Vec<u8>>();
-        FollowRequest { region: catalog.region().to_string(), held: held.into(), takes_public_keys: true }
+        FollowRequest {
+            region: catalog.region().to_string(),
+            held: held.into(),
+            takes_public_keys: true,
+            takes_expired_key: false,
+        }
     }
 
     /// Applies a message. A complete state is written to disk and then published, unless it is older than the

@@ -194,7 +194,7 @@ impl Auth {
         listener::show(claimant);
     }
 
-    /// Why a credential is not valid. Edges do not keep expired credentials, and call them unknown.
+    /// Why a credential is not valid. Edges do not keep expired tokens, and call them unknown.
     pub(crate) fn denial(&self, credential: &str) -> DeniedError {
         let hash = KeyHash::of(credential);
         let directory = &self.catalog.view().directory;

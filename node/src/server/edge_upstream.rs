@@ -9,6 +9,7 @@ use std::time::Duration;
 use meridian_client::{Error, FreshnessProver, Upstream, UpstreamEvent};
 use meridian_model::{KeyId, Version};
 use meridian_proto::formats;
+use meridian_proto::relay::FollowRequest;
 use meridian_replication::edge::{self, EdgeReplica, Receiver, Taken};
 use meridian_replication::{BarrierError, Proof, ProofSource, Replica as _, StartError};
 use meridian_serve::config::Config;
@@ -69,6 +70,8 @@ pub(crate) struct UpstreamSync {
     /// Ends the stream, because an upstream matches a stream and the proofs of freshness by their credential.
     pub(super) new_token: Arc<Notify>,
     receiver: Receiver,
+    /// Whether only this machine can show a key here. An expired key must open nothing over the network.
+    is_local: bool,
     replica: EdgeReplica,
     metrics: Metrics,
     invalid_state_backoff: Duration,
@@ -88,7 +91,7 @@ pub(crate) async fn open(
     metrics: Metrics,
 ) -> Result<(EdgeReplica, UpstreamSync), StartError> {
     let ask = ask(upstream.prover());
-    let Config { data_dir, cluster_id, region, .. } = config;
+    let Config { data_dir, cluster_id, region, listen, .. } = config;
     let (replica, receiver) = match follower {
         Follower::Edge => edge::open(data_dir, cluster_id, region, ask).await?,
         Follower::Agent { key } => edge::open_for_key(data_dir, key, region, ask).await?,
@@ -102,6 +105,7 @@ pub(crate) async fn open(
         new_token: Arc::default(),
         upstream: upstream.stale_after(config.freshness.degraded_after).taking_patches().duplex(),
         receiver,
+        is_local: [listen.grpc, listen.http].iter().chain(&listen.sdk_grpc).all(|it| it.ip().is_loopback()),
         replica: replica.clone(),
         metrics,
         invalid_state_backoff: MIN_INVALID_STATE_BACKOFF,
@@ -155,8 +159,9 @@ impl UpstreamSync {
     async fn step(&mut self, access: &Access) {
         let clients = &access.adoption.clients;
         self.upstream.holds(self.replica.catalog().view().revision);
+        let begin = || FollowRequest { takes_expired_key: self.is_local, ..self.receiver.begin() };
         let news = tokio::select! {
-            news = self.upstream.next(|| self.receiver.begin()) => news,
+            news = self.upstream.next(begin) => news,
             () = self.new_token.notified() => return self.leave("the credential has changed"),
         };
         match news {

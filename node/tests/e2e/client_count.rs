@@ -217,6 +217,51 @@ fn agent_with_a_rotated_key_stays_missing_after_the_revocation() {
 }
 
 #[test]
+fn application_with_the_expired_key_gets_stops_from_a_local_agent_until_the_revocation() {
+    for has_edge in [false, true] {
+        let cluster = ManualCluster::seeded(1, ON);
+        let [old, other] = [(); 2].map(|()| run(&cluster, "key create shop/live").ok());
+        let mut edge = has_edge.then(|| start_edge(&cluster, 0, &cluster.endpoints()));
+        let upstream = edge.as_ref().unwrap_or(&cluster.nodes[0]);
+        let key_file = file(&old);
+        let mut agent = cluster.agent(1, &upstream.listen.grpc.to_string(), "");
+        agent.arguments.push(format!("--token-file={}", key_file.path().display()));
+        agent.start_ready();
+        let rotate = |key: &String| run(&cluster, &format!("key rotate {} --overlap 3s", id_of(key))).ok();
+        let [new, _] = [&old, &other].map(rotate);
+        std::fs::write(key_file.path(), &new).unwrap();
+        until("the old keys have expired", || is_denied(upstream, &old) && is_denied(upstream, &other));
+
+        run(&cluster, STOP).ok();
+        let has_stop =
+            |agent: &Node| fetch(agent, CONFIG, &old).1.replace(' ', "").contains(r#""cart":false"#);
+        until("the old key gets the stop", || has_stop(&agent));
+        until("no other expired key is served", || is_denied(&agent, &other));
+
+        agent.kill();
+        let port = agent.listen.http.port();
+        agent
+            .arguments
+            .extend([format!("--set=listen.http=0.0.0.0:{port}"), "--set=insecure=true".to_owned()]);
+        agent.start_ready();
+        until("an agent on the network denies it", || is_denied(&agent, &old));
+
+        // A new copy has the key too.
+        agent.arguments.truncate(agent.arguments.len() - 2);
+        for node in edge.iter_mut().chain([&mut agent]) {
+            node.kill();
+            std::fs::remove_dir_all(&node.data_dir).unwrap();
+            node.start_ready();
+        }
+        assert!(has_stop(&agent));
+
+        run(&cluster, &format!("key revoke {}", id_of(&old))).ok();
+        until("the revocation has arrived", || is_denied(&agent, &old));
+        assert_eq!(fetch(&agent, CONFIG, &new).0, 200);
+    }
+}
+
+#[test]
 fn reports_count_at_each_step_of_a_key_rotation() {
     for has_agent in [false, true] {
         for hangs_up in [false, true] {
@@ -266,7 +311,12 @@ fn rotate_key_of_follow(has_agent: bool, hangs_up: bool, end: &str) {
     }
     reports_count("in the overlap", "-1");
     run(&cluster, &format!("key {end} {}", id_of(&old))).ok();
-    follow.wait_says("lost ");
+    if has_agent && end != "revoke" {
+        // The agent keeps the stream of an expired key.
+        until("the old key has expired", || run(&cluster, "expired list").ok().contains(&id_of(&old)));
+    } else {
+        follow.wait_says("lost ");
+    }
     reports_count("after the overlap", "-2");
 }
 
@@ -316,6 +366,10 @@ const CONFIG: &str = "/v1/projects/shop/environments/live/config";
 fn fetch(node: &Node, path: &str, key: &str) -> (u16, String) {
     let bearer = format!("authorization: Bearer {}", key.trim());
     http_get_with(&node.listen.http.to_string(), path, &[&bearer]).unwrap()
+}
+
+fn is_denied(node: &Node, key: &str) -> bool {
+    matches!(fetch(node, CONFIG, key).0, 401 | 403)
 }
 
 fn id_of(key: &str) -> String {

@@ -2675,7 +2675,7 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetLastUse"));
             self.inner.unary(req, path, codec).await
         }
-        /// Lists the keys and tokens that expired in the last seven days, by id.
+        /// Lists the keys and tokens that expired in the last seven days, and older keys whose replacement is valid, by id.
         pub async fn list_expired(
             &mut self,
             request: impl tonic::IntoRequest<super::ListExpiredRequest>,
@@ -3713,7 +3713,7 @@ pub mod admin_service_server {
             tonic::Response<super::GetLastUseResponse>,
             tonic::Status,
         >;
-        /// Lists the keys and tokens that expired in the last seven days, by id.
+        /// Lists the keys and tokens that expired in the last seven days, and older keys whose replacement is valid, by id.
         async fn list_expired(
             &self,
             request: tonic::Request<super::ListExpiredRequest>,

@@ -33,6 +33,9 @@ pub struct FollowRequest {
     /// An agent asks for the public keys that read the same flags as its own key. Older agents would give such a key the rules.
     #[prost(bool, tag = "3")]
     pub takes_public_keys: bool,
+    /// An agent that serves only its own machine asks for the key that its own has replaced, even after that has expired.
+    #[prost(bool, tag = "4")]
+    pub takes_expired_key: bool,
 }
 /// Everything up to a message with a `position` belongs together: it is one change, or the whole copy.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -245,6 +245,7 @@ impl RowKey {
                     | OPERATOR
                     | NARROW_OPERATOR
                     | QUOTA
+                    | EXPIRED
                     | ID_LIST
                     | ID_LIST_CHUNK)
             )

@@ -15,7 +15,7 @@ use crate::view::{line, list};
 
 #[derive(Clone, Debug, Subcommand)]
 pub enum ExpiredCommand {
-    /// List the keys and tokens that expired in the last seven days
+    /// List the keys and tokens that expired in the last seven days, and older keys whose replacement is valid
     ///
     /// An EXPIRY in the future means that wrong clocks ended the credential early.
     #[command(after_help = examples!("meridian expired list"))]

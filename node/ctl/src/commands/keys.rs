@@ -105,7 +105,8 @@ pub enum KeyCommand {
     Rotate {
         #[command(flatten)]
         key: WhichKey,
-        /// How long the old key stays valid, at most 90d. Deploy the new one within this time
+        /// How long the old key stays valid, at most 90d. Deploy the new one within this time. After that, only an agent on
+        /// loopback that has the new key accepts the old one, until you revoke it
         #[arg(long, value_name = "TIME", default_value = "24h", value_parser = overlap)]
         overlap: Duration,
         #[command(flatten)]

@@ -1,6 +1,6 @@
 //! The clients that ask this node for a config with a credential that it does not accept.
 //!
-//! The node only lists them, because an edge cannot tell an expired key from a revoked, a lost or an invented one.
+//! The node only lists them, because an edge cannot tell a revoked key from a lost or an invented one.
 //! All times are milliseconds since the node's start.
 
 use std::cmp::Reverse;

@@ -95,6 +95,7 @@ fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<A
         takes_patch: edge::takes_patch(caller.headers),
         state_version: edge::state_version(caller.headers),
         takes_public_keys: request.takes_public_keys,
+        takes_expired_key: request.takes_expired_key,
         change: None,
         patch: None,
         sent_revision: None,
@@ -196,6 +197,7 @@ struct AgentStream {
     /// The newest that the agent's program knows.
     state_version: u32,
     takes_public_keys: bool,
+    takes_expired_key: bool,
     /// The change that is being sent.
     change: Option<Change>,
     /// Goes instead of the document of that change.
@@ -268,8 +270,14 @@ impl AgentStream {
         }
         self.agent.sent(release.map_or(0, |release| release.version));
         let reads_list = |list: &_| visible.has_id_list(list);
-        let excerpt =
-            directory.excerpt(key, release, visible.awaited_digest(), self.takes_public_keys, reads_list);
+        let excerpt = directory.excerpt(
+            key,
+            release,
+            visible.awaited_digest(),
+            self.takes_public_keys,
+            self.takes_expired_key,
+            reads_list,
+        );
         let document = served.map(|served| &served.document);
         self.patch =
             match served.filter(|served| self.takes_patch && !self.excerpts.holds(&served.release.digest)) {

@@ -260,10 +260,14 @@ impl Directory {
         self.expired.range(id.hashes()).next().map(|(_, expired)| &expired.credential)
     }
 
+    pub(crate) fn expired_key(&self, id: KeyId) -> Option<&SdkKey> {
+        let Some(ExpiredCredential::Key(key, _)) = self.expired_by_id(id) else { return None };
+        Some(key)
+    }
+
     /// A valid or expired key. Never authenticate with it.
     pub fn known_key(&self, id: KeyId) -> Option<&SdkKey> {
-        let Some(ExpiredCredential::Key(key, _)) = self.expired_by_id(id) else { return self.key_by_id(id) };
-        Some(key)
+        self.expired_key(id).or_else(|| self.key_by_id(id))
     }
 
     /// The valid and expired keys that rotations have made, by each of their predecessors. It visits all keys.

@@ -1,12 +1,12 @@
 //! The subset of the state that edges receive.
 //!
-//! It has projects, environments, credentials, quotas, ID lists and served releases. It excludes the fleet,
-//! the audit log, rollouts, pins, queues, older releases and what is deleted.
+//! It has projects, environments, credentials, expired keys, quotas, ID lists and served releases. It excludes
+//! the fleet, the audit log, rollouts, pins, queues, older releases and what is deleted.
 
 use std::slice::from_ref;
 
 use super::Directory;
-use crate::credential::{Operator, SdkKey};
+use crate::credential::{ExpiredCredential, Operator, SdkKey};
 use crate::ids::{EnvironmentRef, Name};
 use crate::quota::QuotaTarget;
 use crate::row::RowKey;
@@ -27,7 +27,7 @@ impl Directory {
             clock_ms: _,
             state_version: _,
             expiry_held_until_ms: _,
-            expired: _,
+            expired,
             version_floor: _,
             policies: _,
             rollouts: _,
@@ -47,12 +47,14 @@ impl Directory {
             usage: _,
         } = self;
         let projects = projects.keys().cloned().map(RowKey::Project);
+        let expired_keys = expired.keys().filter(|hash| self.expired_key(hash.id()).is_some());
         projects
             .chain(environments.keys().cloned().map(RowKey::Environment))
             .chain(keys.unbound().map(SdkKey::row_key))
             .chain(self.operators_of_kind(false).map(Operator::row_key))
             .chain(quotas.keys().cloned().map(RowKey::Quota))
             .chain(self.id_list_keys())
+            .chain(expired_keys.copied().map(RowKey::Expired))
             .chain(keys.bound().map(SdkKey::row_key))
             .chain(self.operators_of_kind(true).map(Operator::row_key))
             .chain(keys.public().map(SdkKey::row_key))
@@ -89,11 +91,15 @@ impl Directory {
             RowKey::Operator(hash) | RowKey::NarrowOperator(hash) => {
                 self.operator_in_row(key, hash).map_or(&[][..], |operator| operator.readable_projects())
             }
+            // An edge passes an expired key on to the agents of its successor.
+            RowKey::Expired(hash) => match self.expired_by_id(hash.id()) {
+                Some(ExpiredCredential::Operator(_)) => return None,
+                Some(ExpiredCredential::Key(..)) | None => of_key(self.expired_key(hash.id())),
+            },
             RowKey::Clock
             | RowKey::StateVersion
             | RowKey::Request(_)
             | RowKey::Repeats(_)
-            | RowKey::Expired(_)
             | RowKey::VersionFloor
             | RowKey::Policy(_)
             | RowKey::Rollout(_)

@@ -21,7 +21,8 @@ pub struct Excerpt {
 
 impl Directory {
     /// Describes a cluster that has only this key and its partners in a rotation, and serves them `release` in every region.
-    /// `with_public_keys` adds the public keys that have the same targets.
+    /// `with_public_keys` adds the public keys that have the same targets. With `with_expired_key`, the key that this one has
+    /// replaced stays valid there after its expiry, until it is revoked.
     ///
     /// For a key with targets, `release` is that of its payload. `awaited` is the digest of what the key gets from a
     /// rollout that has not reached it.
@@ -31,6 +32,7 @@ impl Directory {
         release: Option<&Release>,
         awaited: Option<Digest>,
         with_public_keys: bool,
+        with_expired_key: bool,
         reads_list: impl Fn(&IdListName) -> bool,
     ) -> Excerpt {
         let at = &key.environment;
@@ -46,7 +48,10 @@ impl Directory {
             KeyKind::Public => with_public_keys,
             kind => kind == key.kind && is_partner(other),
         };
-        let keys: Vec<_> = self.keys.of(at).filter(is_served).chain([key]).collect();
+        let expired = key.replaces.and_then(|id| self.expired_key(id));
+        let expired =
+            expired.filter(|old| with_expired_key && old.environment == *at && old.kind == key.kind);
+        let keys: Vec<_> = self.keys.of(at).chain(expired).filter(is_served).chain([key]).collect();
         for key in &keys {
             put(key.row_key(), wire::key_row(&SdkKey { label: String::new(), ..SdkKey::clone(key) }));
         }

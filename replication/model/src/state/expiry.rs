@@ -6,6 +6,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_proto::formats::REPLACED_KEYS_STATE_VERSION;
+
 use super::{Changes, Directory, State};
 use crate::bounds;
 use crate::credential::{Expired, ExpiredCredential, Operator, SdkKey};
@@ -144,8 +146,23 @@ impl State {
         self.purge_due(time_ms, changes);
         for _ in 0..bounds::MAX_EXPIRED_PER_TICK {
             let Some(id) = self.expiring.next_to_forget(time_ms, self.directory.has_shares()) else { break };
+            let renewed = self.still_needed(id, time_ms);
             self.forget_expired(id, changes);
+            if let Some(credential) = renewed {
+                self.keep_expired(credential, time_ms, changes);
+            }
         }
+    }
+
+    /// An expired key whose time is over, but which the agents of its successor still accept. One that has to go early,
+    /// because too many are kept, is not spared.
+    fn still_needed(&self, id: KeyId, clock_ms: u64) -> Option<ExpiredCredential> {
+        let key = self.directory.expired_key(id)?;
+        let expired = self.directory.expired.get(&key.hash)?;
+        let is_needed = self.directory.state_version() >= REPLACED_KEYS_STATE_VERSION
+            && expired.kept_until_ms <= clock_ms
+            && self.directory.keys_of(&key.environment).any(|valid| valid.replaces == Some(id));
+        is_needed.then(|| expired.credential.clone())
     }
 
     /// Ends up to [`bounds::MAX_EXPIRED_PER_TICK`] credentials.

@@ -229,6 +229,26 @@ fn expired_credential_is_gone_after_revocation_reuse_or_a_week() {
 }
 
 #[test]
+fn expired_key_is_kept_while_its_successor_is_valid() {
+    for (version, kept) in [(9, vec![]), (10, vec![id(1)])] {
+        let mut cluster = Cluster::with_shop();
+        cluster.done(Mutation::RaiseStateVersion { version });
+        cluster.tick(0);
+        cluster.done(new_key(1, None));
+        cluster.done(rotate_key(1, 2, 500));
+        cluster.tick(1_000);
+        assert_eq!(cluster.expired(), [id(1)]);
+        for weeks in [2, 4] {
+            cluster.tick_through(weeks * EXPIRED_KEPT_MS, EXPIRY_HOLD_MS);
+            assert_eq!(cluster.expired(), kept, "state version {version}");
+        }
+        cluster.done(Mutation::RevokeKey { id: id(2) });
+        cluster.tick_through(6 * EXPIRED_KEPT_MS, EXPIRY_HOLD_MS);
+        assert_eq!(cluster.expired(), []);
+    }
+}
+
+#[test]
 fn narrow_token_keeps_its_row_kind_through_rotation_and_expiry() {
     use meridian_model::credential::Grant;
     use meridian_model::row::RowKey;

@@ -12,7 +12,7 @@ use crate::adoption::{DeniedClient, MISSING_MS};
 impl Clients {
     /// `known` is its key, if the directory knows it.
     pub fn denied(&self, client: DeniedClient, known: Option<Counted<'_>>) {
-        // An edge keeps no expired keys, but knows those that it has served.
+        // The directory forgets a revoked key, but this node knows those that it has served.
         let served = self.index.read().keys.get(&client.key).cloned();
         let at = known.map(|key| key.at).or(served.as_ref().map(|key| &key.at));
         let now = self.uptime_ms();

@@ -222,10 +222,7 @@
  * @property {string} because
  * @property {{number: number, result: string, because: string}[]} rules
  * @property {{name: string, kind: string}[]} attributes
- * @property {Alternative[]} [alternatives] If the result depends on flagd's provider.
  */
-
-/** @typedef {Pick<Trial, "outcome" | "value" | "gets" | "because"> & {fractional_hash: string, providers: string}} Alternative */
 
 /** @typedef {{regions: string[], target: number, serves: number | null, nodes: number | null, clients: number | null, updated_clients: number | null, result: string, bake_ms: number}} Stage */
 

@@ -72,24 +72,6 @@ pub struct Explanation {
     pub attributes: Vec<Attribute>,
     /// The user's attributes that no rule reads, such as misspelled ones.
     pub unread: Vec<String>,
-    /// Empty unless the outcome depends on flagd's provider.
-    #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub alternatives: Vec<Alternative>,
-}
-
-/// What a user gets from the providers of flagd that hash in one way.
-#[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
-#[non_exhaustive]
-pub struct Alternative {
-    /// The value of `metadata.fractionalHash` that makes this the only answer.
-    pub fractional_hash: String,
-    /// Their languages.
-    pub providers: String,
-    pub outcome: Outcome,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    pub value: Option<Value>,
-    pub gets: String,
-    pub because: String,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -207,19 +189,9 @@ impl Subject {
     ) -> Result<Explanation, ExplainError> {
         let user = User::new(user, self.vocabulary, &self.attributes)?;
         let mut outcomes = Vec::new();
-        let mut alternatives = Vec::new();
         let answer = Budget::full().spend(|meter| {
-            with_stack(COMPILING_OPERATORS, || {
-                let answer = self.judge.judge(&user, surroundings, &mut outcomes, meter);
-                if answer.is_err() {
-                    alternatives = self.judge.alternatives(&user, surroundings, meter);
-                }
-                answer
-            })
+            with_stack(COMPILING_OPERATORS, || self.judge.judge(&user, surroundings, &mut outcomes, meter))
         });
-        if alternatives.iter().all(|it| it.outcome == Outcome::CannotTell) {
-            alternatives.clear();
-        }
         let rest = RuleOutcome::not_reached(match &answer {
             Ok(Resolution { rule: None, because, .. }) => because,
             Ok(_) => "an earlier rule decides",
@@ -246,22 +218,7 @@ impl Subject {
             rules: rules.collect(),
             attributes: self.attributes.list(),
             unread: user.unread,
-            alternatives,
         })
-    }
-}
-
-impl Alternative {
-    pub(crate) fn new(fractional_hash: &str, providers: &str, answer: Result<Resolution, Unknown>) -> Self {
-        let (outcome, answer) = conclude(answer);
-        Self {
-            fractional_hash: fractional_hash.to_owned(),
-            providers: providers.to_owned(),
-            outcome,
-            gets: gets(outcome, &answer),
-            value: answer.value,
-            because: answer.because,
-        }
     }
 }
 
@@ -290,12 +247,6 @@ fn gets(outcome: Outcome, answer: &Resolution) -> String {
 impl fmt::Display for Explanation {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.outcome {
-            Outcome::CannotTell if !self.alternatives.is_empty() => {
-                writeln!(f, "What this user gets depends on the provider.")?;
-                for Alternative { providers, gets, because, .. } in &self.alternatives {
-                    writeln!(f, "In {providers}: {gets}, because {because}.")?;
-                }
-            }
             Outcome::CannotTell => writeln!(f, "Cannot tell, because {}.", self.because)?,
             Outcome::Value | Outcome::CodeDefault => {
                 writeln!(f, "This user gets {}, because {}.", self.gets, self.because)?;

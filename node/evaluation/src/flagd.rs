@@ -198,7 +198,7 @@ impl Flag {
             variants: Vec::new(),
             default_variant: None,
             targeting: Targeting::Failing(flaw.failure()),
-            hashing: Hashing::Text,
+            hashing: Hashing::Cbor,
             work_bytes: FLAG_BYTES,
         }
     }
@@ -209,15 +209,10 @@ impl Flag {
     }
 
     pub fn evaluate(&self, user: &mut User, budget: &mut Budget) -> Result<Resolution<'_>, Failure> {
-        budget.spend(|meter| self.resolve(user, self.hashing, meter))
+        budget.spend(|meter| self.resolve(user, meter))
     }
 
-    fn resolve(
-        &self,
-        user: &mut User,
-        hashing: Hashing,
-        meter: &mut Meter,
-    ) -> Result<Resolution<'_>, Failure> {
+    fn resolve(&self, user: &mut User, meter: &mut Meter) -> Result<Resolution<'_>, Failure> {
         let metadata_bytes = self.metadata.as_ref().map_or(0, |metadata| metadata.get().len());
         meter.charge(STEPS_PER_METADATA_BYTE * metadata_bytes)?;
         let default = |reason| match self.default_variant.as_deref().and_then(|name| self.variant(name)) {
@@ -230,7 +225,7 @@ impl Flag {
             Targeting::Failing(failure) => return Err(*failure),
             Targeting::Rule(rule) => rule,
         };
-        user.run(rule, &self.key, hashing, meter, |result| match result {
+        user.run(rule, &self.key, self.hashing, meter, |result| match result {
             DataValue::Null => Ok(default(Reason::Default)),
             DataValue::Array(_) | DataValue::Object(_) => Err(Failure::UnknownVariant),
             // Providers look up booleans and numbers by their text.

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 
-import { flag, share } from "./fixtures.mjs";
+import { flag } from "./fixtures.mjs";
 
 const STAFF = { ends_with: [{ var: "email" }, "@example.com"] };
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -17,7 +17,7 @@ export async function testTrouble(tools) {
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
   await put("web/staging", "flagd", JSON.stringify({ flags: { ...flags, refunds }, $evaluators: { staff: STAFF } }));
   const tab = await newTab(await tokenOf("cy", "web"));
-  for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, providers, plainJson]) await test({ ...tools, ...tab });
+  for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, plainJson]) await test({ ...tools, ...tab });
   await tab.page.close();
 }
 
@@ -296,18 +296,6 @@ async function faults({ page, meridian, put, step, open, control, press, sees, i
   await sees(/remove its last backslash/);
   await inspect("flag-unreadable");
   await press("Discard changes");
-}
-
-async function providers({ meridian, put, step, open, control, press, sees, inspect }) {
-  step("a split from a file gives a user a value for each provider, until the person chooses one");
-  await meridian("env", "create", "web/imported");
-  await put("web/imported", "flagd", JSON.stringify({ flags: { new_checkout: share(10) } }));
-  await open("web/imported", { id: "flag/new_checkout" });
-  await control("textbox", "User id").fill("u-6");
-  await sees(/In Node\s*on.*In Python and Go\s*off/, control("region", "Try a user"));
-  await inspect("flags-providers");
-  await press("Node");
-  await sees(/^With your changes\s*on$/, control("group", "With your changes"));
 }
 
 async function resumes({ page, meridian, put, step, open, control, press, sees, publish, inspect }) {

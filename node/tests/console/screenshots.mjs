@@ -59,7 +59,7 @@ async function flags({ meridian, post, put, newTab, tokenOf, directory }) {
   for (const environment of ["staging", "production"]) {
     await meridian("env", "create", `shop/${environment}`);
     await meridian("key", "create", `shop/${environment}`);
-    await put(`shop/${environment}`, "flagd", '{"flags": {}, "metadata": {"fractionalHash": "text"}}');
+    await put(`shop/${environment}`, "flagd", '{"flags": {}}');
     for (const [author, message, change] of CHANGES) await post(`shop/${environment}`, { ...change, message }, tokens[author]);
   }
   const { page, open, control, press, sees } = await newTab(tokens.ann, { deviceScaleFactor: 1.5 });

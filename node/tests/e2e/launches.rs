@@ -28,9 +28,7 @@ fn values(index: &Index, id: &str) -> Vec<Option<Value>> {
         let context =
             json!({"id": format!("u{user}"), "email": format!("u{user}@{}.test", GROUPS[user % 4])});
         let surroundings = Surroundings { now_ms: 0, id_list: &|_, _| None };
-        let tried = subject.try_user(context.as_object().unwrap(), &surroundings).unwrap();
-        // The providers of flagd split users in two ways, and this follows the first one.
-        tried.alternatives.into_iter().next().map_or(tried.value, |first| first.value)
+        subject.try_user(context.as_object().unwrap(), &surroundings).unwrap().value
     };
     (0..USERS).map(value).collect()
 }

@@ -5,7 +5,7 @@
 /**
  * @typedef {{kind: "rules" | "create", model: Model}
  *   | {kind: "text", text: string}
- *   | {kind: "copy" | "merge", text: string, note: string}
+ *   | {kind: "copy", text: string, note: string}
  *   | {kind: "restore", version: number}
  *   | {kind: "delete"}} Edit
  */
@@ -26,9 +26,6 @@
  * @property {string} [format] For the first release of an environment.
  */
 
-/** The id of the members of a document that belong to no flag. */
-export const SETTINGS = "rest";
-
 /** Begins the id of a new Unleash segment. The node numbers those when it stores them, so until then rules refer to it by name. */
 export const UNNUMBERED = "new/";
 
@@ -48,15 +45,7 @@ export const stopOf = (pins) => pins?.findLast(({ gives }) => gives !== undefine
 export function action({ edit, active, resume }) {
   if (resume) return "To resume";
   if (!edit) return active ? "To switch on" : "To stop";
-  const words = {
-    rules: "Edited",
-    text: "Edited",
-    merge: "Edited",
-    create: "New",
-    copy: "Copied",
-    restore: "Restored",
-    delete: "To delete",
-  };
+  const words = { rules: "Edited", text: "Edited", create: "New", copy: "Copied", restore: "Restored", delete: "To delete" };
   return words[edit.kind];
 }
 
@@ -108,7 +97,7 @@ export function requestBody(changes, fields = {}) {
   for (const { id, name, edit, active, value, resume } of changes) {
     const key = edit?.kind === "create" ? name : id;
     if (edit && "model" in edit) add(edit.kind, key, JSON.stringify(edit.model));
-    if (edit && "text" in edit) add(edit.kind === "merge" ? "merge" : "text", key, edit.text);
+    if (edit && "text" in edit) add("text", key, edit.text);
     if (edit?.kind === "restore") add("as_in_version", key, String(edit.version));
     if (edit?.kind === "delete") add("put", key, "null");
     if (resume) add("resume", key, "true");

@@ -2,7 +2,7 @@
 
 import { ask, withQuery } from "../api.js";
 import { recall, remember } from "../storage.js";
-import { requestBody, SETTINGS, UNNUMBERED, unsendable } from "./changes.js";
+import { requestBody, UNNUMBERED, unsendable } from "./changes.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Parameters} from "../api.js" */
@@ -128,10 +128,9 @@ export class Environment extends EventTarget {
     return { ...outcome, changed: outcome.changed.map(drafted) };
   }
 
-  /** The changes of the object, and of the segments and settings that it may use.
+  /** The changes of the object, and of the segments that it may use.
    * @type {(id: string) => Change[]} */
-  changesFor = (id) =>
-    [...this.draft.values()].filter((change) => [id, SETTINGS].includes(change.id) || (change.role === "segment" && change.edit));
+  changesFor = (id) => [...this.draft.values()].filter((change) => change.id === id || (change.role === "segment" && change.edit));
 
   /**
    * @param {string} id

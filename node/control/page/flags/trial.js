@@ -3,13 +3,13 @@
 import { ask } from "../api.js";
 import { each } from "../dom.js";
 import { sentence } from "../words.js";
-import { requestBody, SETTINGS } from "./changes.js";
+import { requestBody } from "./changes.js";
 import { countryCode } from "./countries.js";
-import { button, failure, h, icon, oneAtATime, redraw } from "../html.js";
+import { failure, h, icon, oneAtATime, redraw } from "../html.js";
 import { attributeLabel, COUNTRY, countryList } from "./values.js";
 
 /** @import {Subject} from "./subject.js" */
-/** @import {Alternative, Page, Trial} from "../types.js" */
+/** @import {Page, Trial} from "../types.js" */
 
 /** @type {Record<string, string>} */
 const EXAMPLES = { boolean: "true or false", version: "Like 2.4.0", time: "Like 2027-01-31T09:00:00Z" };
@@ -66,13 +66,7 @@ export async function trialPanel(page, subject) {
           () => {},
         );
       const waits = subject.problems.length > 0 && h("small", {}, "Complete your changes to try them.");
-      redraw(
-        results,
-        changed && result("With your changes", changed, true),
-        published && result("Published", published, !changed),
-        waits,
-        providerChoice(page, (changed ?? published)?.alternatives),
-      );
+      redraw(results, changed && result("With your changes", changed, true), published && result("Published", published, !changed), waits);
     } catch (error) {
       redraw(results, failure(error));
     }
@@ -90,12 +84,8 @@ export async function trialPanel(page, subject) {
 }
 
 /** @type {(title: string, trial: Trial, hasRules: boolean) => HTMLElement} */
-function result(title, { gets, because, rules, outcome, value, alternatives }, hasRules) {
+function result(title, { gets, because, rules, outcome, value }, hasRules) {
   const group = { class: "result", role: "group", "aria-label": title };
-  if (alternatives) {
-    const answers = alternatives.map((it) => h("div", { class: "alternative" }, answer(`In ${it.providers}`, it)));
-    return h("div", group, h("p", { class: "row" }, title), answers);
-  }
   const steps = rules
     .filter((rule) => rule.result !== "not_reached" && rule.because !== because)
     .map((rule) =>
@@ -113,36 +103,4 @@ function result(title, { gets, because, rules, outcome, value, alternatives }, h
 function answer(title, { gets, because, outcome, value }) {
   const tone = outcome === "cannot_tell" ? "odd" : value === true ? "good" : "";
   return [h("p", { class: "row" }, h("span", {}, title), h("b", { class: `tag gets ${tone}` }, gets)), h("small", {}, sentence(because))];
-}
-
-/** Adds the choice to the draft, as `metadata.fractionalHash` of the whole flag set.
- * @type {(page: Page, alternatives?: Alternative[]) => HTMLElement | undefined} */
-function providerChoice({ environment, watch }, alternatives) {
-  /** @param {Alternative} alternative */
-  const choose = ({ fractional_hash, providers }) => {
-    const text = JSON.stringify({ metadata: { fractionalHash: fractional_hash } });
-    const effect = fractional_hash === "text" ? "No user moves." : "Users of browsers and other OFREP clients are reassigned too.";
-    const note = `For all flags of ${environment.name}, nodes assign variants as in ${providers}. ${effect}`;
-    environment.setChange(SETTINGS, {
-      id: SETTINGS,
-      name: "Provider",
-      role: "other",
-      version: watch.version,
-      edit: { kind: "merge", text, note },
-    });
-  };
-  const buttons = alternatives?.map((it) => button(it.providers, () => choose(it), { "data-key": `provider ${it.fractional_hash}` }));
-  return (
-    buttons &&
-    h(
-      "div",
-      { class: "result", role: "group", "aria-label": "Provider" },
-      h(
-        "small",
-        {},
-        "flagd's providers give this user different variants. The one for Java matches neither. Which do your applications use?",
-      ),
-      h("div", { class: "buttons" }, buttons),
-    )
-  );
 }

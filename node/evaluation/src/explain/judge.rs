@@ -3,7 +3,7 @@
 use serde_json::Value;
 
 use super::user::User;
-use super::{Alternative, Applies, Surroundings};
+use super::{Applies, Surroundings};
 use crate::Unreadable;
 use crate::budget::{Exceeded, Meter};
 
@@ -22,11 +22,6 @@ pub(crate) trait Judge {
         outcomes: &mut Vec<RuleOutcome>,
         meter: &mut Meter,
     ) -> Result<Resolution, Unknown>;
-
-    /// The answer of each group of SDKs, if the document leaves open which of them reads it.
-    fn alternatives(&self, _: &User, _: &Surroundings<'_>, _: &mut Meter) -> Vec<Alternative> {
-        Vec::new()
-    }
 }
 
 /// Why a node cannot tell.

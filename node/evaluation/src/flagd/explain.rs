@@ -7,12 +7,12 @@ use serde_json::{Value, json};
 use super::operators::Hashing;
 use super::outline::Flaw;
 use super::part::{Part, Scope};
-use super::set::{self, PublishedFlag, Set};
+use super::set::{self, Set};
 use super::{Failure, Flag, Reason};
 use crate::budget::Meter;
 use crate::explain::judge::{Fact, Judge, Resolution, RuleOutcome, Unknown, short};
 use crate::explain::user::{Attributes, User};
-use crate::explain::{Alternative, Applies, Surroundings};
+use crate::explain::{Applies, Surroundings};
 use crate::{MAX_ENGINE_BYTES, Unreadable};
 
 pub(super) const TARGETING_KEY: &str = "targetingKey";
@@ -20,8 +20,7 @@ pub(super) const TARGETING_KEY: &str = "targetingKey";
 pub(crate) struct Chain {
     /// `None` for an evaluator.
     flag: Option<Flag>,
-    /// The ways in which its providers may hash.
-    hashings: Vec<Hashing>,
+    hashing: Hashing,
     state: State,
     links: Result<Vec<Link>, Unknown>,
     /// For an evaluator.
@@ -47,9 +46,6 @@ impl Chain {
         let set = Set::read(index.document())?;
         let source = index.source(object);
         let key = (object.of_type == Type::Flag).then(|| object.name());
-        let own = key.and_then(|_| PublishedFlag::read(source).ok()).map(|flag| flag.metadata());
-        let chosen = own.iter().chain([&set.metadata]).find(|it| it.contains_key(Hashing::MEMBER));
-        let hashings = chosen.map_or(vec![Hashing::Text, Hashing::Cbor], |it| vec![Hashing::of(it)]);
         let mut remaining_bytes = MAX_ENGINE_BYTES;
         let flag = key.map(|key| {
             let admitted = set.admit([set::outline(source)].iter()).swap_remove(0);
@@ -58,55 +54,12 @@ impl Chain {
                 .and_then(|_| Flag::new(key, source, &set))
                 .unwrap_or_else(|flaw| Flag::failing(key, &flaw))
         });
+        let hashing = flag.as_ref().map_or_else(|| Hashing::of(&set.metadata), |flag| flag.hashing);
         let evaluators = &set.evaluators;
         let mut scope = Scope { key, evaluators, attributes, remaining_bytes };
         let links = model.rules.iter().map(|rule| Link::new(rule, &mut scope)).collect();
         let is_member = key.is_none().then(|| scope.condition(json!({"$ref": object.name()})));
-        Ok(Self { flag, hashings, state: model.state, links, is_member })
-    }
-
-    /// The answer on which these ways of hashing agree.
-    fn resolve(
-        &self,
-        user: &User,
-        hashings: &[Hashing],
-        surroundings: &Surroundings<'_>,
-        outcomes: &mut Vec<RuleOutcome>,
-        meter: &mut Meter,
-    ) -> Result<Resolution, Unknown> {
-        let engine = super::User::of_paths(&user.values, surroundings.now_ms / 1_000);
-        let user = &mut Tried { typed: user, engine, hashings, meter };
-        let answer = match self.state {
-            State::Active => self.walk(user, outcomes)?,
-            State::Stopped => Resolution::because("it is forced to one value"),
-            _ => Resolution::switched_off(),
-        };
-        if let Some(part) = &self.is_member {
-            return Ok(answer.with(part.as_ref().map_err(Unknown::clone)?.run(user)?));
-        }
-        let flag = self.flag.as_ref().expect("an object that is no evaluator is a flag");
-        let mut results = hashings.iter().map(|hashing| {
-            let resolution = flag.resolve(&mut user.engine, *hashing, user.meter)?;
-            Ok((resolution.variant.map(|variant| (&variant.name, variant.value.get())), resolution.reason))
-        });
-        let first: Result<_, Failure> = results.next().expect("providers hash in at least one way");
-        if results.any(|other| other != first) {
-            return Err(Unknown::disagreement("about the percentages of this flag"));
-        }
-        match first {
-            Ok((Some((name, value)), _)) => {
-                let value = serde_json::from_str::<Value>(value).map_err(|_| Unknown::too_costly())?;
-                Ok(Resolution { variant: Some(name.clone()), ..answer.with(value) })
-            }
-            Ok((None, Reason::Disabled)) => Ok(Resolution::switched_off()),
-            Ok((None, _)) => Ok(answer),
-            Err(failure @ Failure::UnknownVariant) => {
-                Ok(Resolution { because: failure.to_string(), ..answer })
-            }
-            Err(failure @ (Failure::Parse | Failure::Rule | Failure::TooCostly)) => {
-                Err(Unknown(failure.to_string()))
-            }
-        }
+        Ok(Self { flag, hashing, state: model.state, links, is_member })
     }
 
     /// Stops at the first rule whose conditions hold.
@@ -124,7 +77,7 @@ impl Chain {
 pub(super) struct Tried<'a> {
     pub(super) typed: &'a User,
     pub(super) engine: super::User,
-    pub(super) hashings: &'a [Hashing],
+    pub(super) hashing: Hashing,
     pub(super) meter: &'a mut Meter,
 }
 
@@ -136,20 +89,33 @@ impl Judge for Chain {
         outcomes: &mut Vec<RuleOutcome>,
         meter: &mut Meter,
     ) -> Result<Resolution, Unknown> {
-        self.resolve(user, &self.hashings, surroundings, outcomes, meter)
-    }
-
-    fn alternatives(
-        &self,
-        user: &User,
-        surroundings: &Surroundings<'_>,
-        meter: &mut Meter,
-    ) -> Vec<Alternative> {
-        let answers = self.hashings.iter().map(|&hashing| {
-            let answer = self.resolve(user, &[hashing], surroundings, &mut Vec::new(), meter);
-            Alternative::new(hashing.name(), hashing.providers(), answer)
-        });
-        if self.hashings.len() > 1 { answers.collect() } else { Vec::new() }
+        let engine = super::User::of_paths(&user.values, surroundings.now_ms / 1_000);
+        let user = &mut Tried { typed: user, engine, hashing: self.hashing, meter };
+        let answer = match self.state {
+            State::Active => self.walk(user, outcomes)?,
+            State::Stopped => Resolution::because("it is forced to one value"),
+            _ => Resolution::switched_off(),
+        };
+        if let Some(part) = &self.is_member {
+            return Ok(answer.with(part.as_ref().map_err(Unknown::clone)?.run(user)?));
+        }
+        let flag = self.flag.as_ref().expect("an object that is no evaluator is a flag");
+        let resolution = flag.resolve(&mut user.engine, user.meter);
+        match resolution.map(|it| (it.variant, it.reason)) {
+            Ok((Some(variant), _)) => {
+                let value =
+                    serde_json::from_str::<Value>(variant.value.get()).map_err(|_| Unknown::too_costly())?;
+                Ok(Resolution { variant: Some(variant.name.clone()), ..answer.with(value) })
+            }
+            Ok((None, Reason::Disabled)) => Ok(Resolution::switched_off()),
+            Ok((None, _)) => Ok(answer),
+            Err(failure @ Failure::UnknownVariant) => {
+                Ok(Resolution { because: failure.to_string(), ..answer })
+            }
+            Err(failure @ (Failure::Parse | Failure::Rule | Failure::TooCostly)) => {
+                Err(Unknown(failure.to_string()))
+            }
+        }
     }
 }
 

@@ -23,12 +23,12 @@ pub(super) const CAT: &str = "$cat";
 pub(super) const EQUAL: &str = "$==";
 pub(super) const UNEQUAL: &str = "$!=";
 
-/// What `fractional` hashes. Providers disagree, so a flag set or a flag chooses with `metadata.fractionalHash`.
+/// What `fractional` hashes. A flag set or a flag chooses with `metadata.fractionalHash`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Hashing {
-    /// The bytes of a text, as the Node provider does.
+    /// The bytes of a text, as providers did before flagd changed its hash.
     Text,
-    /// The CBOR form of any value, as the Python provider does.
+    /// The CBOR form of any value, as current providers do.
     Cbor,
 }
 
@@ -44,25 +44,10 @@ enum Operator {
 }
 
 impl Hashing {
-    pub(super) const MEMBER: &str = "fractionalHash";
+    const MEMBER: &str = "fractionalHash";
 
     pub(super) fn of(metadata: &Context) -> Self {
-        if metadata.get(Self::MEMBER).is_some_and(|it| it == "cbor") { Self::Cbor } else { Self::Text }
-    }
-
-    /// The value of [`Self::MEMBER`].
-    pub(super) fn name(self) -> &'static str {
-        match self {
-            Self::Text => "text",
-            Self::Cbor => "cbor",
-        }
-    }
-
-    pub(super) fn providers(self) -> &'static str {
-        match self {
-            Self::Text => "Node",
-            Self::Cbor => "Python and Go",
-        }
+        if metadata.get(Self::MEMBER).is_none_or(|it| it == "cbor") { Self::Cbor } else { Self::Text }
     }
 
     /// Both run the same compiled rules, because the library looks up these operators by name.
@@ -155,7 +140,7 @@ impl CustomOperator for Operator {
 
 /// The library would find an unknown operator only for the users who reach it.
 pub(super) fn is_known(operator: &str) -> bool {
-    let interpreter = Hashing::Text.interpreter();
+    let interpreter = Hashing::Cbor.interpreter();
     interpreter.builtin_operator_names().any(|name| name == operator)
         || interpreter.has_custom_operator(operator) && !operator.starts_with('$')
 }

@@ -36,7 +36,6 @@ pub(super) struct Part {
 #[derive(Default)]
 struct Reads {
     attributes: BTreeSet<(String, Expectation)>,
-    has_shares: bool,
     /// Whether a literal or the flag's key is hashed, and is not ASCII.
     hashes_non_ascii: bool,
 }
@@ -101,7 +100,6 @@ impl Scope<'_> {
                 return names.iter().try_for_each(|name| self.read(name, any, reads));
             }
             ("fractional", [first, buckets @ ..]) => {
-                reads.has_shares = true;
                 let hashed = Expectation { is_hashed: true, ..of(Kind::Id) };
                 if first.is_array() {
                     self.read(FLAG_KEY, hashed, reads)?;
@@ -175,7 +173,6 @@ impl Expectation {
 
 impl Part {
     pub(super) fn run(&self, user: &mut Tried<'_>) -> Result<Value, Unknown> {
-        let hashings: &[Hashing] = if self.reads.has_shares { user.hashings } else { &[Hashing::Text] };
         let mut hashes_non_ascii = self.reads.hashes_non_ascii;
         for (name, place) in &self.reads.attributes {
             let value = user.typed.get(name);
@@ -185,25 +182,12 @@ impl Part {
             hashes_non_ascii |=
                 place.is_hashed && value.and_then(Value::as_str).is_some_and(|it| !it.is_ascii());
         }
-        // The provider for Node does not hash UTF-8.
-        if hashes_non_ascii && hashings.contains(&Hashing::Text) {
+        // The provider for Node that hashes a text does not hash its UTF-8.
+        if hashes_non_ascii && user.hashing == Hashing::Text {
             return Err(Unknown::disagreement("about percentages for ids and flag names outside of ASCII"));
         }
-        let mut run = |hashing| {
-            let result = user.engine.value(&self.rule, &self.key, hashing, user.meter);
-            result.map_err(|failure| Unknown(failure.to_string()))
-        };
-        let result = run(hashings[0])?;
-        match hashings.get(1).copied().map(run).transpose()? {
-            Some(other) if other != result => Err(Unknown::disagreement(format_args!(
-                "about this user's bucket: the provider for Node finds {}, and that for Python {}. Set \
-                 metadata.{} to \"text\" for Node or \"cbor\" for Python",
-                short(&result.to_string()),
-                short(&other.to_string()),
-                Hashing::MEMBER,
-            ))),
-            _ => Ok(result),
-        }
+        let result = user.engine.value(&self.rule, &self.key, user.hashing, user.meter);
+        result.map_err(|failure| Unknown(failure.to_string()))
     }
 
     /// An attribute that selects the share, and that the user lacks.

@@ -96,7 +96,7 @@ impl Prober<'_> {
         let compiled = Rule::compile(rule, self.evaluators).ok()?;
         let mut user = User::of_paths(&lists, 0);
         let mut budget = Budget::full();
-        let result = budget.spend(|meter| user.run(&compiled, "", Hashing::Text, meter, |_| Ok(())));
+        let result = budget.spend(|meter| user.run(&compiled, "", Hashing::Cbor, meter, |_| Ok(())));
         self.steps += budget.spent() + lists.len() * LIST_ITEMS * 16;
         (result == Err(Failure::TooCostly)).then(|| {
             let users = match lists.keys().next() {

@@ -70,11 +70,12 @@ fn flagd_rules_select_variants() {
     }
 }
 
-/// The expected variants are those of the Node provider for texts, and of the Python provider for CBOR.
+/// The expected variants are those of the Node provider 0.16 for texts, and of the Python provider for CBOR.
 #[test]
 fn flagd_fractional_hashes_as_the_metadata_says() {
     for (metadata, expected) in [
-        (json!({}), "aabbbaaaabbbabbbabbaaaba"),
+        (json!({"fractionalHash": "text"}), "aabbbaaaabbbabbbabbaaaba"),
+        (json!({}), "aabbabbbbaabbaababbbabab"),
         (json!({"fractionalHash": "cbor"}), "aabbabbbbaabbaababbbabab"),
     ] {
         let engine = flag_set(&json!({"fractional": [["a", 50], ["b", 50]]}), json!({"metadata": metadata}));
@@ -90,7 +91,7 @@ fn flagd_fractional_hashes_any_value_as_cbor() {
     let arguments = [json!({"var": "x"})].into_iter().chain((0..100).map(|bucket| json!([bucket])));
     let variants: Context = (0..100).map(|bucket| (bucket.to_string(), json!(bucket))).collect();
     let flag = json!({"state": "ENABLED", "variants": variants, "targeting": {"fractional": arguments.collect::<Vec<_>>()}});
-    let set = json!({"flags": {"f": flag}, "metadata": {"fractionalHash": "cbor"}});
+    let set = json!({"flags": {"f": flag}});
     let engine = flagd::Engine::new(set.to_string().as_bytes()).unwrap();
     let values =
         json!([2_f64.powi(-24), f64::from(f32::MAX), -1.5, 0.1, 3.0, -300, {"bb": [null], "c": true}]);

@@ -205,34 +205,28 @@ fn flagd_reads_typed_texts_and_follows_evaluators() {
 }
 
 #[test]
-fn flagd_share_is_unclear_only_where_the_two_hashes_differ() {
-    let open = flag_set(json!({"fractional": [["on", 50], ["off", 50]]}));
-    let mut unclear = 0;
-    for number in 0..40 {
-        let user = json!({"id": number});
-        let [text, cbor] = ["text", "cbor"].map(|hash| {
-            let mut document = open.clone();
-            document["metadata"] = json!({"fractionalHash": hash});
-            attempt(Format::Flagd, &document, "flag/f", &user).unwrap()
-        });
-        assert_eq!(results(&text), [if text.gets == "on" { Applies::Yes } else { Applies::OutsideShare }]);
-        unclear += usize::from(text.gets != cbor.gets);
-        let expected = if text.gets == cbor.gets { &text.gets } else { "metadata.fractionalHash" };
-        let explanation = attempt(Format::Flagd, &open, "flag/f", &user).unwrap();
-        assert_gets(&explanation, expected);
-        let both: Vec<_> =
-            explanation.alternatives.iter().map(|it| (&*it.fractional_hash, &it.gets)).collect();
-        if text.gets == cbor.gets {
-            assert!(both.is_empty(), "{explanation}");
-        } else {
-            assert_eq!(both, [("text", &text.gets), ("cbor", &cbor.gets)]);
-            assert!(
-                explanation.to_string().contains(&format!("In Node: {}, because", text.gets)),
-                "{explanation}"
-            );
-        }
-    }
-    assert!((10..30).contains(&unclear), "{unclear}");
+fn flagd_share_has_the_users_of_cbor_unless_the_set_or_the_flag_says_text() {
+    let members = |document: &Value| -> String {
+        let letter = |number| {
+            let explanation =
+                attempt(Format::Flagd, document, "flag/f", &json!({"id": format!("u{number}")}));
+            let explanation = explanation.unwrap();
+            let is_on = explanation.gets == "on";
+            assert_eq!(results(&explanation), [if is_on { Applies::Yes } else { Applies::OutsideShare }]);
+            if is_on { 'a' } else { 'b' }
+        };
+        (0..24).map(letter).collect()
+    };
+    // Those of the providers for Python, and for Node 0.16.
+    let (cbor, text) = ("aabbabbbbaabbaababbbabab", "aabbbaaaabbbabbbabbaaaba");
+    let mut document = flag_set(json!({"fractional": [["on", 50], ["off", 50]]}));
+    assert_eq!(members(&document), cbor);
+    document["metadata"] = json!({"fractionalHash": "text"});
+    assert_eq!(members(&document), text);
+    let foreign = attempt(Format::Flagd, &document, "flag/f", &json!({"id": "jörg"}));
+    assert_gets(&foreign.unwrap(), "outside of ASCII");
+    document["flags"]["f"]["metadata"] = json!({"fractionalHash": "cbor"});
+    assert_eq!(members(&document), cbor);
 }
 
 #[test]
@@ -248,7 +242,6 @@ fn flagd_targeting_that_is_unclear_or_costly_is_not_run() {
         (json!({"$ref": "loop"}), json!({}), "form a cycle"),
         (json!({"sounds_like": []}), json!({}), "does not know the operator \"sounds_like\""),
         (json!({">": [{"var": "a"}, 1]}), json!({"a": "old"}), "when a is \"old\""),
-        (json!({"fractional": [[true, 1], [false, 1]]}), json!({"id": "jörg"}), "outside of ASCII"),
     ];
     for (condition, user, expected) in cases {
         let document = flag_set(json!({"if": [condition, "on", "off"]}));

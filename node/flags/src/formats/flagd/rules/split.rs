@@ -1,6 +1,6 @@
 //! A percentage as a `fractional`, and the seed on which providers agree.
 //!
-//! The provider for Node hashes the bytes of a seed, and those for Python and Go its CBOR form. The CBOR form of a text of
+//! Earlier releases of providers hash the bytes of a seed, and current ones its CBOR form. The CBOR form of a text of
 //! 120 bytes is that text after the letters `xx`. So the *common seed* is cut to that length, and begins with a split
 //! on a constant, which gives `xx` only where the provider does not add it.
 

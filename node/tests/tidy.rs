@@ -153,7 +153,8 @@ fn handlers_of_sdks_get_documents_only_from_visible() {
 /// Other code asks the tables and descriptors, so that it cannot miss a new format. See `proto/src/documents.rs`.
 #[test]
 fn only_its_own_modules_name_a_format() {
-    const TABLES: [&str; 4] = [
+    const TABLES: [&str; 5] = [
+        "node/ctl/src/commands/upgrade/splits.rs",
         "node/serve/src/config/vendor.rs",
         "proto/src/documents.rs",
         "node/flags/src/formats.rs",

@@ -276,7 +276,7 @@ pub enum Command {
     ))]
     Reconcile(reconcile::Reconcile),
 
-    /// Finish an upgrade of the cluster
+    /// Prepare or finish an upgrade of the cluster
     #[command(subcommand)]
     Upgrade(upgrade::UpgradeCommand),
 

@@ -1,14 +1,16 @@
 //! A cluster between two releases: when its state version rises, and what the operator is told.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::Path;
 
+use meridian_evaluation::{Budget, flagd};
 use meridian_proto::formats::STATE;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
 use super::hints::advised;
-use super::support::{CommandOutput, ManualCluster, file};
+use super::support::{CommandOutput, Fixture, ManualCluster, file};
 
 const MAX_STATE_VERSION: &str = "MERIDIAN_MAX_STATE_VERSION";
 
@@ -139,4 +141,57 @@ fn snapshot_and_backup_of_a_newer_release_are_not_called_damaged() {
     make_newer(Path::new(backup));
     assert_newer(node.meridian(&["backup", "verify", backup]).stderr);
     assert_newer(node.meridian(&["restore", backup, "--config", node.config.to_str().unwrap()]).stderr);
+}
+
+/// The flags in which a node gives some of 200 users another variant than under the default of 0.7.0.
+fn moved_flags(document: &Value) -> BTreeSet<String> {
+    let mut old = document.clone();
+    old["metadata"]["fractionalHash"] = "text".into();
+    let engines = [&old, document].map(|it| flagd::Engine::new(it.to_string().as_bytes()).unwrap());
+    let mut moved = BTreeSet::new();
+    for number in 0..200 {
+        let context = json!({"targetingKey": format!("user-{number}"), "company": number});
+        let mut user = flagd::User::new(context.as_object().unwrap().clone(), 0);
+        let [old, new] = engines.each_ref().map(|engine| engine.evaluate(&mut user, &mut Budget::full()));
+        for ((flag, old), (_, new)) in old.into_iter().zip(new) {
+            let [old, new] = [old, new].map(|it| it.unwrap().variant.map(|variant| &variant.name));
+            moved.extend((old != new).then(|| flag.key.clone()));
+        }
+    }
+    moved
+}
+
+#[test]
+fn check_lists_the_splits_that_move_until_its_command_has_reached_all_regions() {
+    let split = |share| {
+        let targeting = json!({"fractional": [["on", share], ["off", 100 - share]]});
+        json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "off", "targeting": targeting})
+    };
+    let at = Fixture::empty("hashes");
+    at.admin
+        .with_file(
+            "publish ENV FILE --format flagd",
+            &json!({"flags": {"half": split(50), "all": split(100)}}),
+        )
+        .ok();
+    for flag in ["ours --share 50", "größe --share 50", "by-company --share 50 --by company"] {
+        at.run(&format!("flag create ENV {flag}")).ok();
+    }
+    // The other tests share the cluster.
+    let reader = at.operator("hashes-reader --role reader --project hashes");
+    let checked: Value = serde_json::from_str(&reader.run("upgrade check --output json").stdout).unwrap();
+    let listed = &checked["environments"][0];
+    assert_eq!(listed["flags"], json!(["half"]));
+    assert_eq!(listed["flags"], json!(moved_flags(&at.served())));
+    assert_eq!(listed["flags_for_ids_outside_ascii"], json!(["by-company", "größe", "ours"]));
+
+    at.run("rollout use ENV slow").ok();
+    let (patch, command) = listed["command"].as_str().unwrap().split_once("' | meridian ").unwrap();
+    let patch = serde_json::from_str(patch.strip_prefix("echo '").unwrap()).unwrap();
+    at.admin.with_file(&command.replace(" - ", " FILE "), &patch).ok();
+    assert!(moved_flags(&at.served()).is_empty());
+    let staged = reader.run("upgrade check");
+    assert!(staged.code == 10 && staged.stdout.contains("any user of half"), "{staged:#?}");
+    at.finish_rollout();
+    reader.run("upgrade check").says(&["checked 1 environment", "moves no user"]);
 }

@@ -1,5 +1,8 @@
 //! `meridian upgrade`.
 
+mod check;
+mod splits;
+
 use clap::Subcommand;
 use meridian_client::Client;
 use meridian_client::proto::formats::{PINS_STATE_VERSION, STATE, STOPS_STATE_VERSION};
@@ -12,6 +15,12 @@ use crate::view::line;
 
 #[derive(Clone, Copy, Debug, Subcommand)]
 pub enum UpgradeCommand {
+    /// Before an upgrade from 0.7.0, list the flagd splits whose users it would move, and show how to prevent that
+    ///
+    /// Run it with the new program against the old cluster, and with a token that reads all projects. It changes nothing.
+    /// It exits with 10 if a user with an ASCII id could get another variant from a node.
+    #[command(after_help = examples!("meridian upgrade check"))]
+    Check,
     /// Raise the cluster's state version, which enables the features of the new release. Older releases cannot run the
     /// cluster afterwards
     ///
@@ -30,7 +39,13 @@ struct Finished {
 }
 
 pub(crate) async fn run(client: &Client, command: UpgradeCommand, output: Output) -> Result<(), Exit> {
-    let UpgradeCommand::Finish = command;
+    match command {
+        UpgradeCommand::Check => check::run(client, output).await,
+        UpgradeCommand::Finish => finish(client, output).await,
+    }
+}
+
+async fn finish(client: &Client, output: Output) -> Result<(), Exit> {
     let response = client.finish_upgrade().await?;
     let finished = Finished {
         state_version_before: response.state_version_before,

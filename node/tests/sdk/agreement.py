@@ -9,7 +9,6 @@ import math
 import os
 import random
 from collections import defaultdict
-from dataclasses import replace
 
 from harness import Failed, check
 from projects import public_projects, random_projects
@@ -32,12 +31,9 @@ def projects_for(client, seed, count):
     flags, operators = random_projects(client.format, seed, flag_count, math.ceil(count / flag_count), client.operators)
     if client.format == "unleash" and client.has_variants:
         add_variants(flags.document["features"], random.Random(seed))
-    if client.format != "flagd":
-        return [flags, operators]
-    # Without a hash, the reference tells only what providers with either hash give.
-    unhashed = replace(flags, name=f"{flags.name}, without a hash", users=flags.users[: len(flags.users) // 5])
-    flags.document = flags.document | {"metadata": {"fractionalHash": client.fractional_hash}}
-    return [flags, operators, unhashed]
+    for project in (flags, operators) if client.metadata else ():
+        project.document = project.document | {"metadata": client.metadata}
+    return [flags, operators]
 
 
 def agrees(project, trial, answer):
@@ -100,7 +96,7 @@ def run(matrix):
         return
     alike = defaultdict(list)
     for client in matrix.clients:
-        alike[client.format, client.operators, client.has_variants, client.fractional_hash].append(client)
+        alike[client.format, client.operators, client.has_variants, bool(client.metadata)].append(client)
     for seed in matrix.seeds:
         for clients in alike.values():
             compare_random(matrix, clients, seed)

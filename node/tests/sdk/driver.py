@@ -13,6 +13,7 @@ as a line to ANSWER_FILE, because SDKs print to stdout. `sdk` names one of the i
 import itertools
 import json
 import os
+import re
 import select
 import subprocess
 import tempfile
@@ -28,6 +29,9 @@ HERE = Path(__file__).resolve().parent
 # Generous, because a busy machine must not fail the test, and SDKs wait up to a minute between attempts.
 WITHIN_S = 120
 EVALUATION_WITHIN_S = 0.1
+
+# Earlier releases of these clients hash the seed of a split as text.
+FIRST_WITH_CBOR = {"flagd-node": (0, 17), "flagd-daemon": (0, 18)}
 
 
 @dataclass(frozen=True)
@@ -51,8 +55,6 @@ class Client:
     is_singleton: bool = False
     # True if its build is too slow for each change. It runs with --proof, or by its whole name.
     is_costly: bool = False
-    # The value of flagd's `metadata.fractionalHash` with which a node splits users as this client does.
-    fractional_hash: str = "text"
     # Tells by its name whether the client has an operator of the model of rules.
     operators: Callable | None = None
     has_variants: bool = True
@@ -69,6 +71,12 @@ class Client:
     def format(self):
         vendor = self.kind.partition("-")[0]
         return "flagd" if vendor == "ofrep" else vendor
+
+    @property
+    def metadata(self):
+        """What a flagd document needs so that a node splits users as this client does."""
+        release = tuple(map(int, re.findall(r"\d+", self.version)))
+        return {"fractionalHash": "text"} if release < FIRST_WITH_CBOR.get(self.name, ()) else {}
 
     def gets(self, project, object_id):
         """Statsig's pages get no segments and no holdouts."""

@@ -13,15 +13,15 @@ FEATURES = [
 
 # The tags of the scenarios that do not apply, and why. Others contradict them.
 LEFT_OUT = {
-    "@fractional-v1": "the first algorithm of `fractional`, which neither tested provider has",
+    "@fractional-v1": "the first algorithm of `fractional`, which no tested provider has",
     "@deprecated": "a flag without a default variant was an error",
 }
 
 # The node's JSON parser rounds the last digit of these floats otherwise, so their hash differs. Whole numbers and texts are exact.
 INEXACT = {2.0**-24, 3.4028234663852886e38}
 
-# These scenarios run against copies of the flags that have `fractionalHash: "cbor"`.
-HASHES_CBOR = "@fractional-v3"
+# These scenarios run against copies of the flags that have `fractionalHash: "text"`.
+HASHES_TEXT = "@fractional-v2"
 
 TYPES = {"Boolean": bool, "String": str, "Integer": int, "Float": (int, float), "Object": dict}
 
@@ -92,13 +92,13 @@ def run(directory, publish):
     """`publish` takes a name and a flag set, and returns its evaluator."""
     evaluators, counts, differences = {}, Counter(), []
 
-    def evaluator(file, hashes_cbor):
-        if (file, hashes_cbor) not in evaluators:
-            document = json.loads(file.read_bytes()) | ({"metadata": {"fractionalHash": "cbor"}} if hashes_cbor else {})
+    def evaluator(file, hashes_text):
+        if (file, hashes_text) not in evaluators:
+            document = json.loads(file.read_bytes()) | ({"metadata": {"fractionalHash": "text"}} if hashes_text else {})
             for other in file.parent.glob("*.json"):
                 document["$evaluators"] = json.loads(other.read_bytes()).get("$evaluators", {}) | document.get("$evaluators", {})
-            evaluators[file, hashes_cbor] = publish(f"testbed-{len(evaluators)}", document)
-        return evaluators[file, hashes_cbor]
+            evaluators[file, hashes_text] = publish(f"testbed-{len(evaluators)}", document)
+        return evaluators[file, hashes_text]
 
     for feature in (file for pattern in FEATURES for file in sorted(directory.glob(pattern))):
         # The test bed merges these files. Each is an environment here, with the `$evaluators` of all, and
@@ -116,7 +116,7 @@ def run(directory, publish):
             def ask(key, context, files=files, tags=tags, steps=steps):
                 having = [file for file in files if key in files[file]] or list(files)
                 selected = [file for file in having if any(f'/{file.name}"' in step for step in steps)]
-                return evaluator((selected or having)[0], HASHES_CBOR in tags).ask(context, key)
+                return evaluator((selected or having)[0], HASHES_TEXT in tags).ask(context, key)
 
             found = difference(steps, table, ask)
             differences += [f"{feature.name}: {found}"] if found else []

@@ -1,6 +1,6 @@
 """A node's OFREP gives each user the variant that flagd's providers compute.
 
-For a split that a command has made, all of them agree. For one from a file, that depends on `fractionalHash`.
+For a split that a command has made, all of them agree. For one from a file, older providers need `fractionalHash`.
 """
 
 import json
@@ -39,10 +39,10 @@ def user(number):
     return {"targetingKey": f"user-{number}", "city": ["Köln", "Ulm"][number % 2], "app": app} | email
 
 
-def compare(matrix, fractional_hash):
-    document = {"flags": flags(), "metadata": {"fractionalHash": fractional_hash}}
-    project = Project(fractional_hash, "flagd", document, list(map(user, range(matrix.count))))
-    clients = [it for it in evaluating(matrix, project) if it.fractional_hash == fractional_hash and not it.quirks]
+def compare(matrix, name, metadata):
+    document = {"flags": flags(), "metadata": metadata}
+    project = Project(name, "flagd", document, list(map(user, range(matrix.count))))
+    clients = [it for it in evaluating(matrix, project) if it.metadata == metadata]
     if not clients:
         return
     environment = matrix.publish(project)
@@ -52,7 +52,7 @@ def compare(matrix, fractional_hash):
     ]
     ours = {flag: [bulk[flag.name] for bulk in bulks] for flag in project.flags}
     check(all(map(varies, ours.values())), "a flag gives all users the same")
-    file = matrix.directory / f"{fractional_hash}.json"
+    file = matrix.directory / f"{name}.json"
     file.write_text(json.dumps(document))
 
     def compare_client(client):
@@ -105,16 +105,12 @@ def compare_commands(matrix):
             answers = sdk.evaluate([Flag("boolean", name) for name in ours], users)
         for (name, expected), of_flag in zip(ours.items(), answers, strict=True):
             found = {number for number, answer in enumerate(of_flag) if answer.value}
-            # A provider with the first algorithm has only the right percentage.
-            is_right = is_near(len(found), IDS, SHARES.get(name, 0) / 100) if client.quirks else found == expected
-            check(is_right, f"{name}: {len(found)} users get it, and {len(found ^ expected)} differ from the node")
-            if client.quirks and name in ("tenth", "half"):
-                print(f"{client.name} differs for {len(found ^ expected)} of {IDS} ids at {SHARES[name]} %")
+            check(found == expected, f"{name}: {len(found)} users get it, and {len(found ^ expected)} differ from the node")
 
     matrix.each(clients, compare_client)
 
 
 def run(matrix):
     compare_commands(matrix)
-    compare(matrix, "text")
-    compare(matrix, "cbor")
+    compare(matrix, "text", {"fractionalHash": "text"})
+    compare(matrix, "default", {})

@@ -73,7 +73,6 @@ CLIENTS = [
         version=pinned("go/go.mod", r"flagd/core v(\S+)"),
         installs=(*SDK.installs, (INSTALL, "flagd-core")),
         proxy=partial(proxy, CORE, "ofrep"),
-        fractional_hash="cbor",
         note="This is the daemon's library for syncing and evaluating, in a small server of ours.",
     ),
 ]

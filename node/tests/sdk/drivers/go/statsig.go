@@ -10,7 +10,7 @@ import (
 type statsigSdk struct{ client *statsig.Client }
 
 func startStatsig(start request) (sdk, error) {
-	statsig.InitializeGlobalOutputLogger(statsig.OutputLoggerOptions{})
+	statsig.InitializeGlobalOutputLogger(statsig.OutputLoggerOptions{}, nil)
 	return statsigSdk{statsig.NewClientWithOptions(start.Key, &statsig.Options{
 		API:                  "http://" + start.Address + "/v1",
 		Environment:          statsig.Environment{Tier: "staging"},

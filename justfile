@@ -102,6 +102,7 @@ proto:
 [group("generate")]
 reference:
     UPDATE_REFERENCE=1 cargo test -p meridian --test e2e reference::
+    UPDATE_REFERENCE=1 node --test node/tests/console/setups.test.mjs
 
 # Regenerate the Terraform modules' READMEs, unit and list of settings.
 [group("generate")]

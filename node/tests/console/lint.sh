@@ -16,5 +16,5 @@ mapfile -t modules < <(grep -L @ts-nocheck ./*.js ./*/*.js | grep -v signed-in.j
 prettier --print-width 140 --object-wrap collapse --log-level warn "$mode" "${modules[@]}"
 tsc --checkJs --noEmit --strict --target esnext --module preserve --lib esnext,dom --types '' "${modules[@]}"
 NODE_PATH=$tools/node_modules eslint --config "$here/eslint.config.cjs" --max-warnings 0 "${modules[@]}"
-node --test --test-reporter dot "$here/modules.test.mjs"
+node --test --test-reporter dot "$here"/*.test.mjs
 echo "OK: the modules of the console"

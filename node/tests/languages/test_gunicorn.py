@@ -7,30 +7,38 @@ from signal import SIGTERM
 import pytest
 from harness import ROOT, fetch, install, lone_node, reserve_address, started, until
 
-PYTHON = install("pip", "gunicorn", "gunicorn==23.*", "openfeature-provider-flagd==0.6.1", "UnleashClient==6.9.1")
+SDKS = ["openfeature-provider-flagd==0.6.1", "openfeature-provider-ofrep==0.3.0", "UnleashClient==6.9.1"]
+SDKS += ["statsig-python-core==0.24.2", "statsig==0.72.3"]
+PYTHON = install("pip", "gunicorn", "gunicorn==23.*", *SDKS)
 pytestmark = pytest.mark.usefixtures("isolated")
 
 APPLICATION = """
-from example import flags
+from example import *
 
 def application(environ, respond):
     respond("200 OK", [])
     return [str(%s).encode()]
 """
 OPENFEATURE = 'flags().get_boolean_value("checkout", False)'
+STATSIG = 'flags().check_gate(StatsigUser("user-1"), "checkout")'
 EXAMPLES = [
-    ("connect.md", "flagd", OPENFEATURE),
-    ("flagd.md", "flagd", OPENFEATURE),
-    ("unleash.md", "unleash", 'flags().is_enabled("checkout")'),
+    ("connect.md", "openfeature-provider-flagd", "flagd", OPENFEATURE),
+    ("evaluation.md", "openfeature-provider-ofrep", "flagd", OPENFEATURE),
+    ("statsig.md", "statsig-python-core", "statsig", STATSIG),
+    ("statsig.md", "statsig", "statsig", STATSIG),
+    ("unleash.md", "'UnleashClient==6.*'", "unleash", 'flags().is_enabled("checkout")'),
 ]
 
 
-@pytest.mark.parametrize(("page", "document_format", "question"), EXAMPLES)
-def test_forked_workers_get_a_stop(page, document_format, question, binary):
-    [example, *_] = re.findall(r"(?ms)^```python\n(.*?)^```$", (ROOT / "docs/guide" / page).read_text())
+@pytest.mark.parametrize(("page", "package", "document_format", "question"), EXAMPLES)
+def test_forked_workers_get_a_stop(page, package, document_format, question, binary):
+    [example] = re.findall(
+        rf"(?ms)^```python\n(# pip install {re.escape(package)}\n.*?)^```$", (ROOT / "docs/guide" / page).read_text()
+    )
     with lone_node(binary, "shop") as node:
         key = node.create_environment("shop/live")
         node.meridian("flag", "create", "shop/live", "checkout", "--format", document_format, "--share", "100")
+        example = example.replace("secret-…", key)
         Path("example.py").write_text(re.sub(r"\b7[45]0([02])\b", lambda port: str(node.port + int(port[1])), example))
         Path("server.py").write_text(APPLICATION % question)
         address, nowhere = reserve_address(), f"http://{reserve_address()}"

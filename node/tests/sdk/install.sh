@@ -1,5 +1,6 @@
 #!/usr/bin/env bash
 # Installs SDKs and builds their driver below target/: install.sh pip|npm|browser NAME PACKAGE…, or install.sh go|java|rust
+# Builds another program with the SDKs for Go: install.sh go-file SOURCE OUTPUT
 # Checks an SDK that the machine must have: install.sh ruby|ruby-statsig|php VERSION
 #
 # Exit code 3 says that this machine lacks a tool or a package. A driver that does not compile is a failure.
@@ -35,6 +36,7 @@ case $1 in
         or_skip go -C "$here/drivers/go" list -deps .
         go_build "$here/drivers/go" "$target/sdk-go/driver"
         ;;
+    go-file) go_build "$here/drivers/go" "$3" "$2" ;;
     java)
         require mvn javac
         install_java

@@ -30,6 +30,7 @@ CHECKS = [
     "equivalence",
     "targets",
     "splits",
+    "setups",
     "id_lists",
     "client_keys",
     "initialize",

@@ -50,8 +50,15 @@ export async function showNewKey({ project }, environment, { id, secret, label, 
     // Only a flag that is on or off has a reach.
     const flag = objects.find(({ reach }) => reach)?.name ?? "my_flag";
     const all = snippets({ ...addresses, secret, flag, format, path: environment.path, isPublic: kind === "public" });
-    const text = h("div");
-    const show = (/** @type {string} */ title) => redraw(text, copyable("Code", all[title]));
+    const text = h("div", { class: "stack" });
+    /** @param {string} title */
+    function show(title) {
+      const { code, agent } = all[title];
+      const hint = agent
+        ? "Start this agent on the application's machine, with the cluster's ca.pem. The code connects to it."
+        : "The code has the address of this node. In production, use that of your agent, edge or balancer.";
+      redraw(text, h("small", {}, hint), agent && copyable("Agent", agent), copyable("Code", code));
+    }
     const titles = Object.keys(all);
     if (titles.length === 0) return;
     show(titles[0]);
@@ -61,8 +68,7 @@ export async function showNewKey({ project }, environment, { id, secret, label, 
       show,
       {},
     );
-    const hint = "It has the address of this node. In production, use that of your agent, edge or balancer.";
-    redraw(code, h("label", { class: "switched" }, "Connect with", choice), text, h("small", {}, hint));
+    redraw(code, h("label", { class: "switched" }, "Connect with", choice), text);
   } catch (error) {
     redraw(code, failure(error));
   }

@@ -754,7 +754,7 @@ pub struct KindCount {
     #[prost(uint32, tag = "3")]
     pub count: u32,
 }
-/// A JSON Schema of draft 2020-12.
+/// A JSON Schema, of any draft from 4 to 2020-12.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Schema {

@@ -216,7 +216,7 @@ fn unleash_metrics_from_an_agent_mark_features_as_in_use() {
     assert_eq!(post("metrics", "<html>"), 400);
     assert_eq!(post("metrics", r#"{"appName":"shop","bucket":{"toggles":{"web":{"yes":3,"no":1}}}}"#), 202);
     until("the report is among the events", || run(&cluster, "events tail shop").contains("3 yes, 1 no"));
-    let said = publish(&cluster, &document(&["app"]), "--validate-only --output json");
+    let said = publish(&cluster, &document(&["app"]), "--validate-only --accept in-use --output json");
     assert!(said.contains("change/in-use") && said.contains("feature/web"), "{said}");
 }
 

@@ -153,7 +153,7 @@ const COMMANDS_SINCE_0_4_0: &[(&str, i32)] = &[
 const COMMANDS_SINCE_0_7_0: &[(&str, i32)] = &[
     ("env create maps/daily", 0),
     ("flag create maps/daily cart --format flagd", 0),
-    ("flag create maps/daily limit --value 10", 0),
+    ("flag create maps/daily limit --value 10 --safe-value 10", 0),
     ("flag allow maps/daily cart ada", 0),
     ("flag deny maps/daily cart bob", 0),
     ("flag value maps/daily limit 20", 0),

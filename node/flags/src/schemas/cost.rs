@@ -24,6 +24,9 @@ pub(super) struct Excess {
 /// With its level.
 type Subschema<'a> = (&'a Value, usize);
 
+/// The keywords of a subschema that applies, with its level.
+type Applied<'a> = (&'a Map<String, Value>, usize);
+
 struct Walk<'a> {
     targets: HashMap<&'a str, &'a Value>,
 }
@@ -60,11 +63,7 @@ impl<'a> Walk<'a> {
     }
 
     /// Adds the subschemas that these apply to the same value.
-    fn expand(
-        &self,
-        value: &Value,
-        mut waiting: Vec<Subschema<'a>>,
-    ) -> Result<Vec<(&'a Map<String, Value>, usize)>, String> {
+    fn expand(&self, value: &Value, mut waiting: Vec<Subschema<'a>>) -> Result<Vec<Applied<'a>>, String> {
         let (mut applied, mut cost) = (Vec::new(), 0);
         while let Some((schema, level)) = waiting.pop() {
             cost += 1;

@@ -4,6 +4,7 @@
 //! and unknown members stay. What the model cannot express is a custom condition or a custom rule, which keeps its JSON.
 
 mod adjust;
+mod borders;
 mod check;
 mod contradictions;
 mod copy;

@@ -224,7 +224,9 @@ class Sequence:
             if holds(self.flat(user)):
                 values |= {value for share, value in parts if share > 0}
                 is_whole = sum(share for share, _ in parts) == 100
-                if is_whole and (self.format != "unleash" or "company" in user):
+                # A split by company gives the default to a user without one.
+                may_lack_unit = "company" not in user and (self.format == "unleash" or len(parts) > 1)
+                if is_whole and not may_lack_unit:
                     return values
                 if not goes_on and not is_whole:
                     break
@@ -344,7 +346,31 @@ def check_empty_segment(matrix, document_format):
         matrix.each(clients, compare, [is_member, False, True])
 
 
+def check_growing_split(matrix):
+    """A split that has grown names a variant twice, which every provider must add up."""
+    environment = Environment(matrix.node, "demo/growing-split", "flagd")
+    edit = lambda *words: matrix.node.meridian("flag", *(word.replace("ENV", environment.name) for word in words))
+    edit("create", "ENV", "banner", "--format", "flagd", "--variants", "none=none,spring=spring,summer=summer")
+    users = [{"targetingKey": f"u-{number}"} for number in range(400)]
+    had = {}
+
+    def compare(client, share):
+        with matrix.start(client, environment.source(client)) as sdk:
+            values = [answer.value for answer in sdk.evaluate([Flag("string", "banner")], users)[0]]
+        before = had.get(client.name, values)
+        check(all(old in ("none", new) for old, new in zip(before, values, strict=True)), f"users change sides at {share} %")
+        shares = [values.count(name) / len(users) * 100 for name in ("spring", "summer")]
+        check(all(abs(it - share) < 8 for it in shares), f"the variants have {shares} instead of {share} %")
+        had[client.name] = values
+
+    for share in (10, 30, 50):
+        edit("rule", "add", "ENV", "banner", "--split", f"spring={share},summer={share}")
+        matrix.each([client for client in matrix.clients if client.format == "flagd"], compare, share)
+
+
 def run(matrix):
+    if "flagd" in matrix.formats:
+        check_growing_split(matrix)
     for document_format in matrix.formats:
         check_empty_segment(matrix, document_format)
         clients = matrix.named(f"{document_format}-python", f"{document_format}-node")

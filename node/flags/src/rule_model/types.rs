@@ -1,6 +1,6 @@
 //! The model of rules. Its JSON is what the console edits. Only reading fills the fields that are marked as derived.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
@@ -308,6 +308,20 @@ impl Rule {
     pub(crate) fn parts(&self) -> Vec<Part> {
         let first = Part { share: self.share, gives: self.gives.clone() };
         [first].into_iter().chain(self.also.iter().cloned()).collect()
+    }
+
+    /// One part for each variant, because a split that has grown can have several.
+    pub(crate) fn totals(&self) -> Vec<Part> {
+        let mut totals: Vec<Part> = Vec::new();
+        let mut positions = HashMap::new();
+        for part in self.parts() {
+            let position = *positions.entry(part.gives.clone()).or_insert(totals.len());
+            match totals.get_mut(position) {
+                Some(total) => total.share = ((total.share + part.share) * 1e6).round() / 1e6,
+                None => totals.push(part),
+            }
+        }
+        totals
     }
 
     /// The share of the users that no part has. It is negative if the parts exceed 100 %.

@@ -5,7 +5,7 @@ use serde::Deserialize;
 
 use super::split::{self, TypedPart};
 use super::values::{self, Typed, Values};
-use super::{Refused, grammar, named_users, no_rules, read, resolve};
+use super::{Refused, borders, grammar, named_users, no_rules, read, resolve};
 use crate::objects::Index;
 use crate::rule_model::grammar::Grammar;
 use crate::rule_model::{Condition, Flag, Rule, ValueType, WeightedVariant};
@@ -107,7 +107,9 @@ impl Adjustment {
                     _ => {
                         if split.is_empty() {
                             must_not_replace_a_part(grammar, &flag, &rule)?;
-                            split::keep_sides(&flag, &mut rule);
+                        }
+                        if grammar.abilities.splits {
+                            borders::keep_users(&flag, &mut rule);
                         }
                         add_rule(grammar, &mut flag, rule, before, denied.as_deref())?
                     }
@@ -207,7 +209,7 @@ fn must_not_replace_a_part(grammar: &Grammar, flag: &Flag, rule: &Rule) -> Resul
     if !(can_split && is_part(stored) && is_part(rule) && loses_a_part) {
         return Ok(());
     }
-    let mut parts = stored.parts();
+    let mut parts = stored.totals();
     match parts.iter_mut().find(|part| part.gives == rule.gives) {
         Some(part) => part.share = rule.share,
         None => parts.extend(rule.parts()),

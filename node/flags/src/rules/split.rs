@@ -64,21 +64,6 @@ pub(super) fn split(
     Ok(Rule { share, variants: Some(variants.collect::<Result<_, _>>()?), ..Rule::default() })
 }
 
-/// Mirrors a share if the rule that divides these users now has its value last, because they would all change sides.
-pub(super) fn keep_sides(flag: &Flag, rule: &mut Rule) {
-    let Some(present) = flag.rules.iter().find(|it| it.is_partial() && it.by == rule.by && it.covers(rule))
-    else {
-        return;
-    };
-    let is_mirrored = flag.otherwise.as_ref() == Some(&present.gives)
-        && present.rest() == 0.0
-        && matches!(&present.also[..], [last] if last.gives == rule.gives);
-    if is_mirrored && rule.share > 0.0 && rule.is_partial() {
-        let own = Part { share: rule.share, gives: rule.gives.clone() };
-        (rule.share, rule.gives, rule.also) = (rule.rest(), present.gives.clone(), vec![own]);
-    }
-}
-
 /// The variants of a new rule that names none.
 pub(super) fn usual_variants(stock: &Stock) -> Result<Vec<WeightedVariant>, Refused> {
     if !stock.rules_differ {

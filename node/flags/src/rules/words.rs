@@ -233,7 +233,7 @@ impl<'a> Words<'a> {
                 label => format!("{who} gets {label}"),
             }
         } else {
-            let parts = rule.parts().into_iter();
+            let parts = rule.totals().into_iter();
             let parts = parts.map(|part| format!("{} % get {}", part.share, self.label(Some(&part.gives))));
             let rest = match rule.rest() {
                 0.0 => String::new(),
@@ -277,8 +277,13 @@ impl<'a> Words<'a> {
 
     /// The shares and labels of the parts that have users.
     fn parts(&self, rule: &Rule, otherwise: Option<&str>) -> Vec<(f64, String)> {
-        let parts = rule.parts().into_iter().map(|part| (part.share, self.label(Some(&part.gives))));
-        parts.chain([(rule.rest(), self.label(otherwise))]).filter(|(share, _)| *share > 0.0).collect()
+        let mut parts = rule.totals();
+        let mut rest = rule.rest();
+        if let Some(part) = parts.iter_mut().find(|part| Some(&*part.gives) == otherwise) {
+            part.share = ((part.share + std::mem::take(&mut rest)) * 1e6).round() / 1e6;
+        }
+        let parts = parts.into_iter().map(|part| (part.share, self.label(Some(&part.gives))));
+        parts.chain([(rest, self.label(otherwise))]).filter(|(share, _)| *share > 0.0).collect()
     }
 
     /// The conditions as they follow `10 %`, with a space before them.

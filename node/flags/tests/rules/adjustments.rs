@@ -121,6 +121,11 @@ fn a_second_percentage_does_not_replace_the_variant_of_the_first() {
     let three = adjust(&split, json!({"add_rule": {"conditions": [], "share": 100, "split": parts}}));
     assert_eq!(said(&three), r#""green" for 33 %, "red" for 33 %, "blue" for 34 %"#);
     assert!(refusal(&three, rule(40, "green")).contains("--split green=40,red=33"));
+    let parts = ["green", "red"].map(|name| json!({"value": {"text": name}, "share": 40}));
+    let grown = adjust(&three, json!({"add_rule": {"conditions": [], "share": 100, "split": parts}}));
+    assert_eq!(said(&grown), r#""green" for 40 %, "red" for 40 %, "blue" for 20 %"#);
+    let stored = object(&grown, "flag/f").to_string();
+    assert!(stored.contains(r#"["green",33],["red",40],["green",7],["blue",20]"#), "{stored}");
     assert_eq!(said(&adjust(&split, rule(50, "green"))), r#""green" for 50 %, "blue" for 50 %"#);
     assert_eq!(said(&adjust(&split, rule(100, "red"))), r#""red""#);
     assert_eq!(said(&adjust(&split, rule(33, r#""teal""#))), r#""teal" for 33 %, "blue" for 67 %"#);

@@ -8,7 +8,7 @@ import { withSafeValue } from "./safe-value.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Environment} from "./environment.js" */
-/** @import {Abilities, Model, Page, Refusal} from "../types.js" */
+/** @import {Abilities, Model, Page, Refusal, Rule} from "../types.js" */
 
 /** @type {Record<string, string>} */
 export const TYPES = { boolean: "On or off", text: "Text", number: "Number", json: "JSON" };
@@ -146,7 +146,8 @@ async function checked(environment, kind, typed, abilities) {
     .split(",")
     .map((target) => target.trim())
     .filter(Boolean);
-  const asked = /** @type {Model} */ ({ kind, value_type: typed.value_type, description: typed.description.trim(), targets });
+  const description = typed.description.trim();
+  const asked = /** @type {Model} */ ({ kind, value_type: typed.value_type, description, targets, rules: /** @type {Rule[]} */ ([]) });
   const change = { id: name, name, role: kind, version: release?.version ?? 0, format: release ? undefined : typed.format };
   const { changed } = await environment.dryRun([{ ...change, edit: { kind: "create", model: asked } }], {
     queue: true,

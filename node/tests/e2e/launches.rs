@@ -226,6 +226,28 @@ fn safe_value_decides_which_value_is_launched() {
 }
 
 #[test]
+fn ramp_of_a_setting_leaves_a_denied_user_out() {
+    for (format, id) in [(Format::Flagd, "flag/limit"), (Format::Statsig, "config/limit")] {
+        let at = Fixture::empty(&format!("launch-denied-{format}"));
+        let create = format!("flag create ENV limit --format {format} --value 100 --field mb");
+        at.run(&create).ok();
+        let refused = at.run("flag deny ENV limit u0").fails(5, &["no safe value"]);
+        at.run(&advised(&refused, "flag value").replace("VALUE", "50")).ok();
+        at.run("flag ramp ENV limit 20 --dry-run").ok();
+        at.run("flag deny ENV limit u0").ok();
+        for (percent, expected) in
+            [(100, USERS - 1..USERS), (20, 40..120), (0, 0..1), (100, USERS - 1..USERS)]
+        {
+            at.run(&format!("flag ramp ENV limit {percent}")).ok();
+            let values = values(&index(&at, format), id);
+            assert_eq!(values[0], Some(json!({"mb": 50})), "{format} at {percent} %");
+            let reached = values.iter().filter(|it| **it == Some(json!({"mb": 100}))).count();
+            assert!(expected.contains(&reached), "{format} at {percent} %: {reached}");
+        }
+    }
+}
+
+#[test]
 fn edit_of_an_environment_that_git_owns_gives_a_warning() {
     let at = Fixture::empty("launch-in-git");
     at.write("ENV.statsig.json", crate::support::gates(&[("cart", true)]));

@@ -153,7 +153,7 @@ impl<'a> Values<'a> {
         if flag.value_type == ValueType::Boolean {
             return Ok("false");
         }
-        let text = "it has no safe value for these users: set one with `meridian flag value --safe-value`";
+        let text = "it has no safe value for these users, so declare one first";
         self.safe.as_deref().ok_or_else(|| Refused::at("safe_value", text.to_owned()))
     }
 }

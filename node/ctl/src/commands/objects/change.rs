@@ -217,10 +217,12 @@ pub(super) fn with_hint(
 ) -> CommandError {
     let DetailedError { mut error, advice, .. } = detailed;
     if let Error::Refused { message, findings, .. } = &mut error
-        && findings.first().is_some_and(|finding| finding.rule == rule::OBJECTS_RULES)
+        && let Some(finding) = findings.first().filter(|finding| finding.rule == rule::OBJECTS_RULES)
     {
         "the rules are refused".clone_into(message);
-        return CommandError::from(error).hint("");
+        let declare = |id| format!("run `meridian flag value {at} {} --safe-value VALUE`", shell_word(id));
+        let hint = finding.path.strip_suffix("#safe_value").map(declare).unwrap_or_default();
+        return CommandError::from(error).hint(hint);
     }
     let (Error::Refused { reason, message, .. } | Error::NotFound { reason, message }) = &mut error else {
         return error.into();

@@ -5,7 +5,7 @@ use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Edit, Objects, ed
 use meridian_client::{Client, Error};
 use serde_json::Value;
 
-use super::share::{NO_SAFE_VALUE, Share, Users};
+use super::share::{NO_SAFE_VALUE, OTHER_SAFE_VALUE, SEVERAL_PARTS, Share, Users};
 use crate::commands::environments;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -115,8 +115,12 @@ impl Flag {
     pub(super) fn share(&self, at: &EnvironmentName) -> Result<Share, CommandError> {
         Share::of(&self.rules, self.users).map_err(|why| {
             let (id, word) = (&self.id, shell_word(&self.id));
-            let edit = if why == NO_SAFE_VALUE {
+            let edit = if [NO_SAFE_VALUE, OTHER_SAFE_VALUE].contains(&why) {
                 format!("declare the old value with `meridian flag value {at} {word} --safe-value VALUE`")
+            } else if why == SEVERAL_PARTS {
+                format!(
+                    "name the percentage of each variant in `meridian flag rule add {at} {word} --split VARIANT=PERCENT,…`, with the conditions of the rule"
+                )
             } else {
                 format!(
                     "repeat the conditions of one rule in `meridian flag rule add {at} {word} --share PERCENT`, or edit it on the flags page"
@@ -189,8 +193,13 @@ impl Flag {
         let name = &self.name;
         Some(match share.condition() {
             None => format!(
-                "to launch {name} gradually, first run {}; then enable it, and raise the percentage",
-                self.ramp_to_zero(at)
+                "to launch {name} gradually, first run {}; then enable it, and raise the percentage{}",
+                self.ramp_to_zero(at),
+                if share.has_earlier_users() {
+                    ". The users of its earlier rules get it as soon as you enable it"
+                } else {
+                    ""
+                }
             ),
             // The rule may be for the staff, who should get the flag at once, or for a whole country.
             Some(condition) => format!(

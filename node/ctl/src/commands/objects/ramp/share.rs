@@ -46,6 +46,7 @@ impl Share {
             return Err("it is an experiment");
         }
         let mut rules = rules.clone();
+        add_safe_variant(&mut rules);
         let lists = take_lists(&mut rules);
         let mut flag = match users {
             _ if items(&rules["rules"]).is_empty() => with_first_rule(&rules)?,
@@ -63,18 +64,18 @@ impl Share {
         let other = match items(&rule["also"]) {
             [] => &flag["otherwise"],
             [part] if rest(percent_of(part)) == percent_of(rule) => &part["gives"],
-            _ => return Err("its rule splits the users into more than two groups"),
+            _ => return Err(SEVERAL_PARTS),
         };
         let (first, second) =
             value_of(&flag, &rule["gives"]).zip(value_of(&flag, other)).ok_or(NO_DEFAULT)?;
         if first == second {
             return Err("its rule gives what all other users get");
         }
-        let unlaunched = unlaunched_variant(&flag).and_then(|variant| variant["value"].as_str());
-        if unlaunched != Some(first) && unlaunched != Some(second) {
-            return Err(NO_SAFE_VALUE);
+        let unlaunched = &unlaunched_variant(&flag).ok_or(NO_SAFE_VALUE)?["value"];
+        if unlaunched != first && unlaunched != second {
+            return Err(OTHER_SAFE_VALUE);
         }
-        let is_reversed = unlaunched == Some(first);
+        let is_reversed = unlaunched == first;
         let launched = if is_reversed { second } else { first }.to_owned();
         let position = lists.len() + position;
         flag["rules"] = [&lists, all].concat().into();
@@ -86,6 +87,14 @@ impl Share {
         let rule = &self.flag["rules"][self.position];
         let clauses: Vec<_> = conditions(rule).filter_map(|it| it["sentence"].as_str()).collect();
         has_condition(rule).then(|| clauses.join(" and "))
+    }
+
+    /// Whether a rule before the one that has the share gives the launched value to some users.
+    pub(super) fn has_earlier_users(&self) -> bool {
+        let launches = |rule: &Value| {
+            percent_of(rule) > 0.0 && value_of(&self.flag, &rule["gives"]) == Some(&self.launched)
+        };
+        items(&self.flag["rules"])[..self.position].iter().any(launches)
     }
 
     pub(super) fn percent(&self) -> f64 {
@@ -121,11 +130,28 @@ impl Share {
 
 const NO_DEFAULT: &str = "it has no default for the other users";
 pub(super) const NO_SAFE_VALUE: &str = "no meridianSafeValue says which of its values is the new one";
+pub(super) const OTHER_SAFE_VALUE: &str =
+    "neither of its two values is the safe one, so it is unclear which is the new one";
+pub(super) const SEVERAL_PARTS: &str = "its rule splits the users into more than two groups";
+
+/// A Statsig config lists only the values that it serves, and its safe value need not be among them.
+fn add_safe_variant(flag: &mut Value) {
+    if flag["safe_value"].as_str().is_some_and(|json| json.starts_with('{'))
+        && flag["value_type"] == "json"
+        && unlaunched_variant(flag).is_none()
+    {
+        let safe = json!({ "name": "safe", "value": flag["safe_value"] });
+        flag["variants"] = [items(&flag["variants"]), &[safe]].concat().into();
+    }
+}
 
 /// Takes out the leading rules of `flag allow` and `flag deny`, whose users a ramp leaves alone. A flag whose only
 /// rule lets a list in keeps that rule, because a ramp that is repeated must not reach all other users.
 fn take_lists(flag: &mut Value) -> Vec<Value> {
-    if matches!(items(&flag["rules"]), [only] if only["gives"] != flag["otherwise"]) {
+    let denied = unlaunched_variant(flag).and_then(|variant| variant["value"].as_str());
+    let lets_in =
+        |rule: &Value| rule["gives"] != flag["otherwise"] && value_of(flag, &rule["gives"]) != denied;
+    if matches!(items(&flag["rules"]), [only] if lets_in(only)) {
         return Vec::new();
     }
     let Some(rules) = flag["rules"].as_array_mut() else { return Vec::new() };

@@ -147,7 +147,8 @@ class Sequence:
         if kind == "value":
             return Edit(["value", dice.choice(["on", "off"]) if self.is_boolean else options[1]], is_unnamed)
         numbers = [number for number, rule in enumerate(rules, 1) if is_ordinary(rule)]
-        if kind == "remove" and numbers:
+        # Unleash's variants would go with the last strategy.
+        if kind == "remove" and len(numbers) > (1 if self.has_variants else 0):
             number = dice.choice(numbers)
             holds = self.reader().rule(sentence(rules[number - 1]))[0]
             return Edit(["rule", "remove", str(number)], lambda user: is_unnamed(user) and holds(self.flat(user)))
@@ -190,12 +191,10 @@ class Sequence:
         value = json.loads(json.dumps(own.value), parse_float=lambda text: int(float(text)))
         got = Got(value, own.variant if self.format == "unleash" else None, own.payload, dependent and dependent.value)
         is_met = got.variant == "spring" if self.has_variants else value
-        check(got.dependent in (None, is_met), f"the dependent flag does not follow: {got}")
-        check(got.payload == VARIANTS.get(got.variant), f"the variant has another payload: {got}")
-        check(
-            not self.has_variants or bool(got.variant) == value,
-            f"the flag comes without a variant after: {'; '.join(self.history)}",
-        )
+        told = f"{got} after: {'; '.join(self.history)}"
+        check(not self.has_variants or bool(got.variant) == value, f"the flag comes without a variant: {told}")
+        check(got.dependent in (None, is_met), f"the dependent flag does not follow: {told}")
+        check(got.payload == VARIANTS.get(got.variant), f"the variant has another payload: {told}")
         return got
 
     def described(self):

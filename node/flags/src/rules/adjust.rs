@@ -156,7 +156,7 @@ fn set_default(flag: &mut Flag, whole: Rule) {
         }
         None if is_boolean && is_default => {}
         // As a ramp does, because not every format has a default of on.
-        None if is_boolean => flag.rules.push(whole),
+        None if is_boolean => flag.rules.push(Rule { variants: named(whole.variants), ..whole }),
         _ => flag.otherwise = Some(variant),
     }
 }
@@ -185,7 +185,7 @@ fn add_rule(
     Ok(())
 }
 
-/// The variants for a stored rule, which keeps its own unless the edit names others.
+/// The variants that an edit names. Without any, a stored rule keeps its own, and a new one gets those of the other rules.
 fn named(variants: Option<Vec<WeightedVariant>>) -> Option<Vec<WeightedVariant>> {
     variants.filter(|variants| !variants.is_empty())
 }

@@ -115,6 +115,12 @@ fn rules_that_differ_need_a_named_variant() {
             adjust(&old, json!({"add_rule": {"conditions": [], "share": 10, "value": {"text": "on"}}}));
         assert_eq!(first_strategy(&grown)["variants"], first_strategy(&old)["variants"]);
     }
+    let lists = adjust(&feature(&[strategy(20, "g", both())]), allow(Some("a")));
+    let lists = adjust(&lists, json!({"allow": {"users": ["u-9"], "value": {"text": "b"}}}));
+    let lists = adjust(&lists, json!({"remove_rule": {"number": 3}}));
+    assert!(
+        refusal(&lists, &json!({"value": {"value": {"text": "on"}}})).contains("give different variants")
+    );
 }
 
 #[test]

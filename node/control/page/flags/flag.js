@@ -251,7 +251,11 @@ function aboutPanel(page, subject) {
             {},
             code.split(/(?<=\()/).flatMap((part) => [part, h("wbr")]),
           ),
-          h("p", { class: "connect" }, h("a", { href: page.environment.addressIn("settings.html") }, "Connect an SDK")),
+          h(
+            "p",
+            { class: "connect" },
+            h("a", { href: page.environment.addressIn("settings.html"), "data-key": "connect" }, "Connect an SDK"),
+          ),
         ),
       object &&
         h(

@@ -67,7 +67,7 @@ def launch(client, matrix):
         check(abs(len(have - staff) - others * share) <= error, f"at {step} %, {len(have - staff)} of {others} users have it")
         had = have
 
-    meridian("flag", "delete", live.name, "checkout")
+    meridian("flag", "delete", live.name, "checkout", "--accept", "in-use", "--reason", "the launch is over")
     check(not who_has(live), "the deleted flag is still on")
 
 

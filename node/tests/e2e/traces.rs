@@ -129,7 +129,7 @@ fn trace_of_caller_continues_and_exports_over_http() {
 /// Overflows the span queue, and asserts that all requests succeed and that memory stays bounded.
 fn misbehaves(collector: &str, reason: &str) {
     /// Each request has three spans, and the queue holds 8,192.
-    const REQUESTS: usize = 4_000;
+    const MIN_REQUESTS: usize = 4_000;
     /// Normal variation of resident memory.
     const NOISE_BYTES: f64 = 64e6;
     // Samples every request.
@@ -148,11 +148,14 @@ fn misbehaves(collector: &str, reason: &str) {
             let asked = GetConfigRequest { project, environment, ..Default::default() };
             async move { client.get_config(bearer(OPERATOR_TOKEN, asked)).await.unwrap() }
         };
-        for _ in 0..REQUESTS / 100 {
-            futures::future::join_all((0..100).map(ask)).await;
+        // Each timeout frees a batch, so on a busy machine a fixed number of requests may never fill the queue.
+        let dropped = format!("meridian_telemetry_spans_dropped_total{{reason=\"{reason}\"}}");
+        let mut sent = 0;
+        while sent < MIN_REQUESTS || number(&dropped).is_none_or(|count| count == 0.0) {
+            assert!(sent < 25 * MIN_REQUESTS, "{dropped} stays 0");
+            sent += futures::future::join_all((0..100).map(ask)).await.len();
         }
     });
-    node.wait_counted(&format!("meridian_telemetry_spans_dropped_total{{reason=\"{reason}\"}}"));
     assert!(number("meridian_telemetry_spans_queued").unwrap() <= 8_192.0);
     assert_eq!(number("meridian_telemetry_spans_exported_total"), Some(0.0));
     assert!(number("process_resident_memory_bytes").unwrap() - memory < NOISE_BYTES);

@@ -15,6 +15,10 @@ pub const SNAPSHOT: u32 = 2;
 /// knows. A cluster raises its version with its first project, and when it first uses a newer feature.
 pub const STATE: u32 = 10;
 
+/// The [`STATE`] of the previous release. A leader raises an older state to this before it proposes anything else, so only
+/// the replay of old logs and snapshots knows the versions below.
+pub const MIN_STATE: u32 = 9;
+
 /// The first [`STATE`] with pins and queues.
 pub const PINS_STATE_VERSION: u32 = 4;
 

@@ -11,7 +11,9 @@ use std::time::{Duration, SystemTime};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use meridian_model::facts::Facts;
+use meridian_model::state::Remembered;
 use meridian_model::{Command, Document, Mutation, Outcome, Release, RequestId, wire};
+use meridian_proto::formats::MIN_STATE;
 use meridian_proto::raft::ClientReport;
 use openraft::errors::{ClientWriteError, ForwardReason, ForwardToLeader, RaftError};
 use tokio::sync::Semaphore;
@@ -26,7 +28,7 @@ use crate::no_space::HistorySize;
 use crate::platform::offload;
 use crate::raft::quorum_age;
 use crate::reads::barrier::BarrierError;
-use crate::reads::catalog::{Catalog, View};
+use crate::reads::catalog::Catalog;
 use crate::reads::leader_clock::Reading;
 use crate::reads::readiness::{NotReady, Readiness};
 use crate::reads::replica::Replica;
@@ -50,6 +52,13 @@ const MIN_PROPOSAL_BYTES: usize = 1 << 10;
 
 /// Larger proposals run one at a time, because two large entries in a row would delay heartbeats.
 const LARGE_PROPOSAL_BYTES: usize = 256 << 10;
+
+/// What the state knows of a request at one revision.
+pub struct Lookup {
+    /// `None` if the request is undecided, or older than the newest 131,072.
+    pub first: Option<Remembered>,
+    pub revision: u64,
+}
 
 /// A running member of the cluster. Cheap to clone. The member runs on its own threads until
 /// [`Handle::stop`].
@@ -125,13 +134,13 @@ impl Handle {
         self.propose_with(request_id, actor, origin, mutation, None, timeout).await
     }
 
-    /// Like [`Self::propose`]. Only a cluster that has state version 4 may get `facts`.
+    /// Like [`Self::propose`], with what the leader has found out about a write.
     pub async fn propose_with(
         &self,
         request_id: RequestId,
         actor: String,
         origin: String,
-        mut mutation: Mutation,
+        mutation: Mutation,
         facts: Option<Box<Facts>>,
         timeout: Duration,
     ) -> Result<Committed, ProposeError> {
@@ -140,26 +149,14 @@ impl Handle {
             return Err(ProposeError::Stopping);
         }
         self.check_leader()?;
-        if mutation.state_version() == 3
-            && let Some(view) = Box::pin(self.view_below(3, timeout)).await?
-        {
-            // Neither an override nor a refused command is worth the way back to the previous release.
-            mutation = mutation.without_overrides();
-            if mutation.state_version() >= 3
-                && let Some(refusal) = view.directory.refusal_of(mutation.clone())
-            {
-                return Ok(Committed { revision: view.revision, outcome: Outcome::Refused(refusal) });
-            }
-        }
+        state_version::raise_to_minimum(&self.state.coordinator, deadline).await?;
         let of_rows = mutation.written_environment().zip(facts.as_deref());
         let of_rows =
             of_rows.map(|(at, facts)| self.catalog().view().directory.state_version_of_rows(at, facts));
-        if let version @ 2.. = mutation.state_version().max(of_rows.unwrap_or(0)) {
+        let version = mutation.state_version().max(of_rows.unwrap_or(0));
+        if version > MIN_STATE {
             // Boxed, so that this rare path does not enlarge every proposal's future.
             Box::pin(state_version::require(&self.state.coordinator, version, deadline)).await?;
-        }
-        if let Some(version) = self.version_of_new_format(&mutation) {
-            Box::pin(state_version::require_of_edges(&self.state.coordinator, version)).await?;
         }
         ticks::agree_on_time(&self.state.coordinator).await;
         let command =
@@ -218,32 +215,16 @@ impl Handle {
     pub async fn prepare_first_project(&self, timeout: Duration) -> Result<(), ProposeError> {
         let deadline = Instant::now() + timeout;
         self.check_leader()?;
-        // A cluster that has stops has had a project before, or has finished an upgrade. It keeps its way back.
-        match self.view_below(meridian_proto::formats::STOPS_STATE_VERSION, timeout).await? {
-            Some(view) if view.directory.project_count() == 0 => {
-                state_version::take_common(&self.state.coordinator, deadline).await
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// The state version of a later format that a publish brings into an environment. Further releases are not asked
-    /// about, because an old edge must not block a kill switch.
-    fn version_of_new_format(&self, mutation: &Mutation) -> Option<u32> {
-        let Mutation::Publish { environment, document, .. } = mutation else { return None };
-        let version = Some(document.format.state_version()).filter(|version| *version > 1)?;
-        let view = self.catalog().view();
-        let newest = view.directory.releases(environment, 0..u64::MAX).next_back();
-        newest.is_none_or(|newest| newest.format != document.format).then_some(version)
-    }
-
-    /// The newest view, if its state version is below `version`. A new leader may not have applied a raise yet.
-    async fn view_below(&self, version: u32, timeout: Duration) -> Result<Option<Arc<View>>, ProposeError> {
-        let below = || Some(self.catalog().view()).filter(|view| view.directory.state_version() < version);
-        if below().is_some() {
+        let cluster = &self.state.coordinator;
+        let is_new = || {
+            let directory = &self.catalog().view().directory;
+            directory.project_count() == 0 && directory.state_version() < cluster.max_state_version
+        };
+        // A new leader may not have applied the first project yet.
+        if is_new() {
             self.barrier(timeout).await.map_err(|_| self.state.refusal())?;
         }
-        Ok(below())
+        if is_new() { state_version::take_common(cluster, deadline).await } else { Ok(()) }
     }
 
     /// Fails with the reason unless this node leads.
@@ -396,24 +377,64 @@ impl Handle {
         request: RequestId,
         timeout: Duration,
     ) -> Result<(Option<Outcome>, u64), BarrierError> {
+        let Lookup { first, revision } = self.look_up_behind_barrier(request, timeout).await?;
+        Ok((first.map(|first| first.outcome), revision))
+    }
+
+    /// Looks up a request in a state that has every change that was committed before this call.
+    pub async fn look_up_behind_barrier(
+        &self,
+        request: RequestId,
+        timeout: Duration,
+    ) -> Result<Lookup, BarrierError> {
         let deadline = Instant::now() + timeout;
-        let revision = tokio::select! {
+        let proved = tokio::select! {
             biased;
             revision = self.barrier(timeout) => revision?,
             () = self.cut_off() => return Err(BarrierError::NoLeader),
         };
-        let engine = self.state.raft.engine().map_err(|_| BarrierError::NoLeader)?;
-        let decided = engine.with_state_machine(move |machine| {
-            let decided = machine.decided(request);
-            Box::pin(async move { decided })
-        });
-        match timeout_at(deadline, decided).await {
+        match self.ask_machine(request, deadline).await? {
             // After a restart of Raft the state machine may be behind the view.
-            Ok(Ok((None, applied))) if applied < revision => Err(BarrierError::TimedOut),
-            Ok(Ok(decided)) => Ok(decided),
-            Ok(Err(_)) => Err(BarrierError::Stopping),
-            Err(_) => Err(BarrierError::TimedOut),
+            (Lookup { first: None, revision }, _) if revision < proved => Err(BarrierError::TimedOut),
+            (lookup, _) => Ok(lookup),
         }
+    }
+
+    /// Looks up a request in the leader's own state, which saves the round trip of a barrier. Afterwards the view has every
+    /// change that was acknowledged before, unless this leader is deposed, and then the log takes none of its proposals.
+    pub async fn look_up_as_leader(
+        &self,
+        request: RequestId,
+        timeout: Duration,
+    ) -> Result<Lookup, BarrierError> {
+        let deadline = Instant::now() + timeout;
+        let (lookup, applied_term) = self.ask_machine(request, deadline).await?;
+        // A new leader may not have applied the last changes of its predecessor yet.
+        let own_term = self.state.raft.with_metrics(|it| it.state.is_leader().then_some(it.current_term));
+        if own_term != Some(applied_term) || self.catalog().revision() < lookup.revision {
+            return Box::pin(
+                self.look_up_behind_barrier(request, deadline.saturating_duration_since(Instant::now())),
+            )
+            .await;
+        }
+        Ok(lookup)
+    }
+
+    /// Also returns the term of the last applied entry.
+    async fn ask_machine(
+        &self,
+        request: RequestId,
+        deadline: Instant,
+    ) -> Result<(Lookup, u64), BarrierError> {
+        let engine = self.state.raft.engine().map_err(|_| BarrierError::NoLeader)?;
+        let asked = engine.with_state_machine(move |machine| {
+            let answer = (machine.look_up(request), machine.applied_term());
+            Box::pin(async move { answer })
+        });
+        timeout_at(deadline, asked)
+            .await
+            .map_err(|_| BarrierError::TimedOut)?
+            .map_err(|_| BarrierError::Stopping)
     }
 
     /// Returns the id of the known leader, which may be this node.

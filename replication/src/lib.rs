@@ -39,7 +39,7 @@ mod wire;
 
 pub use cluster::NodeReport;
 pub use error::{FatalError, Leader, ProposeError, ReadError, StartError};
-pub use handle::{Committed, Export, Handle};
+pub use handle::{Committed, Export, Handle, Lookup};
 pub use member::NodeStatus;
 pub use membership::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 pub use membership::leadership::TransferError;

@@ -7,7 +7,7 @@ use meridian_model::state::Directory;
 use meridian_proto::admin::Diagnosis;
 use meridian_serve::observability::diagnosis::Subject;
 
-/// Whether the environment has had no version since the restore. After a restore by 0.6.0 it is not locked.
+/// Whether the environment has had no version since the restore. The data of a restore by a release before 0.7.0 has no lock.
 fn is_restored(directory: &Directory, at: &EnvironmentRef) -> bool {
     directory.environment(at).is_some_and(|it| it.is_cut() && directory.was_restored(it))
 }

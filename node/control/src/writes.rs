@@ -9,12 +9,14 @@
 //! | `attempt`, `log` | what the preparation of a write may see, and what proposes its result |
 //! | `publish`, `rollback`, `objects`, `lists`, `reconciliation` | what each kind of write proposes |
 //! | `rollback_target` | the stops and resumes that a plain rollback passes over |
-//! | `inherited_stops` | the stops that a leader of 0.6.0 has staged or queued |
+//! | `retry` | how a repeated request is recognised, and what it is told |
 //! | `mirror` | the writes of mirrors, their syncs, and the rule that off wins |
 //! | `mitigations` | whether a rollout is a mitigation |
 //! | `draft` | the documents that a change of objects gives |
 //! | `queue` | changes of objects that wait for a rollout |
 //! | `size`, `validation`, `checks`, `targets` | the bounds, and the rules of formats, of policies and for bound keys |
+//! | `approvals`, `schemas` | who must agree to a write, and the values that it may give |
+//! | `running`, `interventions` | the refusal during a rollout, and the count of emergency changes |
 //! | `changes` | the changed ids that a release records |
 //! | `faults` | the warnings about flags that nodes cannot evaluate |
 //! | `pins` | asking `meridian_flags::pins` what a write does to pins and stops, and the warnings about that |
@@ -28,7 +30,6 @@ mod documents;
 mod draft;
 mod error;
 mod faults;
-mod inherited_stops;
 mod interventions;
 mod lists;
 mod log;
@@ -42,6 +43,7 @@ mod queue;
 mod receipt;
 mod reconciliation;
 mod request;
+mod retry;
 mod rollback;
 mod rollback_target;
 mod route;

@@ -41,7 +41,7 @@ pub enum Change {
     Switch(bool),
     /// Switches off, so that a boolean is false whatever its default.
     Disable,
-    /// Stops the object as far as that needs no record, which nodes below state version 5 would not take back.
+    /// Stops the object as far as that needs no record of what it was.
     Stop,
     /// Has no effect on a document that cannot hold the stop.
     Force(Arc<Stop>),

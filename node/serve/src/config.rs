@@ -221,8 +221,10 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let AuthTable { operator_token_hashes, hides_names } = read_auth(auth);
     let console_is_open = root.table("console").or("open", false);
     let timing = read_timing(&mut root);
-    let newest = meridian_proto::formats::STATE.into();
-    let max_state_version = root.number("max_state_version", newest, 1..=newest, "for this program") as u32;
+    let [oldest, newest] =
+        [meridian_proto::formats::MIN_STATE, meridian_proto::formats::STATE].map(u64::from);
+    let max_state_version =
+        root.number("max_state_version", newest, oldest..=newest, "for this program") as u32;
     let freshness = Freshness::read(&mut root);
     let drain = Drain::read(&mut root);
     let http = Http::read(&mut root);

@@ -312,8 +312,8 @@ impl Mutation {
         documents.into_iter().flatten()
     }
 
-    /// The same change for a cluster that has never had a policy, and so has nothing to override. A reason
-    /// moves into the message, so that the audit still has it.
+    /// The same change as leaders proposed it below state version 3, with the reason in the message. The log stores the
+    /// fingerprint of this form.
     pub fn without_overrides(mut self) -> Self {
         if let Self::Publish { pace: pace @ Pace::Now, .. } = &mut self {
             *pace = Pace::Policy;

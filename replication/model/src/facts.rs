@@ -37,7 +37,7 @@ pub struct Facts {
     pub pauses_mirror: bool,
     /// The numbers of the stops that the leader has put into the document. The write is stale if one has ended.
     pub kept_stops: Vec<u64>,
-    /// The fingerprint of the mutation with the document as it was sent, if stops have changed that.
+    /// The hash of the request. The log remembers it instead of the mutation's, because a retry may give another mutation.
     pub fingerprint: Option<[u8; 8]>,
     /// How the write has the stopped flags. From state version 6 on, as is the next field.
     pub publications: Vec<Publication>,

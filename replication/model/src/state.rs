@@ -57,7 +57,8 @@ use fleet::By;
 pub use publish::PublishPlan;
 use publish::Terms;
 pub(crate) use repeats::Repeats;
-pub(crate) use requests::{Remembered, Requests};
+pub use requests::Remembered;
+pub(crate) use requests::Requests;
 pub(crate) use retention::Retention;
 pub use schemas::Schema;
 pub use tally::Tally;
@@ -113,9 +114,9 @@ impl State {
         self.tally
     }
 
-    /// The outcome of a recent request.
-    pub fn outcome(&self, request: RequestId) -> Option<&Outcome> {
-        self.requests.find(request).map(|remembered| &remembered.outcome)
+    /// A recent request with its first outcome.
+    pub fn request(&self, id: RequestId) -> Option<&Remembered> {
+        self.requests.find(id)
     }
 
     /// Decides one command. A refused command changes only the remembered requests and the audit.
@@ -359,14 +360,6 @@ impl State {
 
     fn require_environment(&self, at: &EnvironmentRef) -> Result<Environment, Refusal> {
         self.directory.require_environment(at).cloned()
-    }
-}
-
-impl Directory {
-    /// The refusal that a command of state version 3 would get. Those depend on the directory alone.
-    pub fn refusal_of(&self, mutation: Mutation) -> Option<Refusal> {
-        let mut scratch = State { directory: self.clone(), ..State::default() };
-        scratch.decide(Command::by_cluster("", mutation, 0), &mut Changes::default()).err()
     }
 }
 

@@ -12,6 +12,7 @@ use crate::document::{Document, Encoding, Format};
 use crate::fleet::TokenPrefix;
 use crate::ids::{Digest, EnvironmentRef, KeyHash, KeyId, Name, NameError, RequestId};
 use crate::patch::Patch;
+use crate::queue::ObjectChange;
 use crate::quota::{QuotaOverride, QuotaTarget};
 
 mod deletions;
@@ -102,7 +103,7 @@ fn request_id_from_proto(id: &[u8]) -> Result<Option<RequestId>, DecodeError> {
 
 /// A short checksum of a mutation. A document is represented by its digest.
 pub fn fingerprint(mutation: &Mutation) -> [u8; 8] {
-    // The leader sets `keep_format` and drops overrides by the state version, which may rise between attempts.
+    // Snapshots store fingerprints, so this must stay as it was when `keep_format` and overrides depended on the state version.
     let mut mutation = match mutation.state_version() {
         ..3 => mutation_to_proto(mutation),
         3.. => mutation_to_proto(&mutation.clone().without_overrides()),
@@ -133,6 +134,13 @@ pub fn fingerprint(mutation: &Mutation) -> [u8; 8] {
     let asked = pb::Command { mutation: Some(mutation), ..Default::default() };
     let [a, b, c, d, e, f, g, h, ..] = checksum::of([&asked.encode_to_vec()]);
     [a, b, c, d, e, f, g, h]
+}
+
+/// A change of an object in its stored form, which no release changes.
+pub fn encode_object_change(change: &ObjectChange) -> Vec<u8> {
+    let mut bytes = Vec::new();
+    plans::change_to_proto(change).encode(&mut bytes);
+    bytes
 }
 
 fn mutation_to_proto(mutation: &Mutation) -> pb::command::Mutation {
@@ -569,12 +577,6 @@ fn document_from_proto(document: pb::Document) -> Result<Document, DecodeError> 
         size_bytes: document.size_bytes,
         stored: document.stored,
     })
-}
-
-/// The state version that an edge needs to read this result of [`encode_document`].
-pub fn document_state_version(bytes: Bytes) -> u32 {
-    let format = pb::Document::decode(bytes).ok().and_then(|document| Format::from_proto(document.format));
-    format.map_or(1, Format::state_version)
 }
 
 fn format_from_proto(number: i32) -> Result<Format, DecodeError> {

@@ -35,7 +35,6 @@ pub(crate) struct LargestHistories(Mutex<Option<(Instant, Vec<HistorySize>)>>);
 /// Whether a command adds data that neither an incident nor a clean-up needs. The rows of other commands are tiny.
 pub(crate) fn is_growth(mutation: &Mutation, facts: Option<&Facts>) -> bool {
     match mutation {
-        // Without facts, as before state version 4, a stop looks like any other publish.
         Mutation::Publish { pace, .. } => facts.is_some_and(|facts| !is_switch(pace, facts)),
         // An incident may need a few ids on a block list.
         Mutation::ChangeIdList { change, .. } => change.added.iter().nth(MAX_SMALL_IDS).is_some(),

@@ -1,9 +1,11 @@
-//! Raises the state version before the first project, and when a command first needs it (ADR 0022).
+//! Raises the state version: to the minimum before anything else, and further with the first project or when a command first
+//! needs it (ADR 0022).
 
 use std::sync::Arc;
 
 use futures::future::join_all;
 use meridian_model::Mutation;
+use meridian_proto::formats::MIN_STATE;
 use tokio::time::{Instant, timeout, timeout_at};
 
 use super::Coordinator;
@@ -14,6 +16,16 @@ use crate::network::identify::identify_peer;
 
 /// Bounds the refusal, because it travels in a header and a cluster may have hundreds of members.
 const MAX_NAMED_NODES: usize = 10;
+
+/// Ensures that the state has [`MIN_STATE`]. It asks no member, because one that is down would block every kill switch, and
+/// because each release that can run beside this one knows that version.
+pub(crate) async fn raise_to_minimum(cluster: &Coordinator, deadline: Instant) -> Result<(), ProposeError> {
+    if cluster.state_version() >= MIN_STATE {
+        return Ok(());
+    }
+    // Boxed, so that this rare path does not enlarge every proposal's future.
+    Box::pin(raise(cluster, MIN_STATE, deadline)).await
+}
 
 /// Ensures that the state has at least `version`. Refuses unless all members and their edges know it.
 pub(crate) async fn require(
@@ -71,21 +83,6 @@ async fn raise(cluster: &Coordinator, version: u32, deadline: Instant) -> Result
     raised.map_err(|_| ProposeError::Busy)
 }
 
-/// Refuses while an edge that does not know `version` is connected. Such an edge may connect after the state was raised,
-/// and would stop following at the first release that it cannot read. A silent member prevents nothing.
-pub(crate) async fn require_of_edges(cluster: &Coordinator, version: u32) -> Result<(), ProposeError> {
-    let mut asked = Vec::new();
-    for (id, progress) in
-        cluster.membership_view().members.into_iter().filter(|(_, progress)| progress.answers)
-    {
-        asked.push(async move {
-            older_edge(ask(cluster, id, &progress.member.peer_address).await?.edge, version)
-        });
-    }
-    let nodes: Vec<String> = join_all(asked).await.into_iter().flatten().take(MAX_NAMED_NODES).collect();
-    if nodes.is_empty() { Ok(()) } else { Err(ProposeError::UpgradeNeeded { version, nodes }) }
-}
-
 /// Says why a member prevents `version`, if it does.
 async fn obstacle(cluster: &Coordinator, node_id: u64, address: &str, version: u32) -> Option<String> {
     let Some(Known { node, edge }) = ask(cluster, node_id, address).await else {
@@ -94,11 +91,7 @@ async fn obstacle(cluster: &Coordinator, node_id: u64, address: &str, version: u
     if node < version {
         return Some(format!("node {node_id} allows only version {node}"));
     }
-    older_edge(edge, version)
-}
-
-fn older_edge(oldest: Option<(u32, String)>, version: u32) -> Option<String> {
-    let (known, address) = oldest.filter(|(known, _)| *known < version)?;
+    let (known, address) = edge.filter(|(known, _)| *known < version)?;
     Some(format!("the edge at {address}, or an edge behind it, knows only version {known}"))
 }
 

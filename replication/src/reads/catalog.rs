@@ -83,8 +83,6 @@ pub struct View {
     pub(crate) standby: Standby,
     /// Index of the last tick, and the tally of the whole state after it.
     pub(crate) tallied: Option<(u64, Tally)>,
-    /// The earliest expiry of a valid credential. `None` on an edge.
-    pub(crate) next_expiry_ms: Option<u64>,
 }
 
 /// What clients get that have failed over from a region on the other side of a rollout.

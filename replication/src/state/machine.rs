@@ -10,7 +10,7 @@ use std::time::SystemTime;
 
 use futures::{Stream, StreamExt as _};
 use meridian_model::state::Directory;
-use meridian_model::{Digest, Document, EnvironmentRef, Mutation, Name, Outcome, Release, RequestId};
+use meridian_model::{Digest, Document, EnvironmentRef, Mutation, Name, Release, RequestId};
 use openraft::storage::{EntryResponder, RaftSnapshotBuilder, RaftStateMachine};
 use openraft::{EntryPayload, OptionalSend};
 use tokio::sync::OwnedMutexGuard;
@@ -19,6 +19,7 @@ use super::applied::AppliedState;
 use super::documents::missing;
 use super::publisher::{Changes, Publisher};
 use super::store::{Capture, Store};
+use crate::handle::Lookup;
 use crate::platform::block_in_place;
 use crate::reads::catalog::{OtherRegions, Served, View};
 use crate::storage::Error;
@@ -75,9 +76,12 @@ impl StateMachine {
         }
     }
 
-    /// The outcome of a request, and the index up to which that answer holds.
-    pub(crate) fn decided(&self, request: RequestId) -> (Option<Outcome>, u64) {
-        (self.applied.state.outcome(request).cloned(), self.applied.index())
+    pub(crate) fn look_up(&self, request: RequestId) -> Lookup {
+        Lookup { first: self.applied.state.request(request).cloned(), revision: self.applied.index() }
+    }
+
+    pub(crate) fn applied_term(&self) -> u64 {
+        self.applied.last.map_or(0, |last| last.leader_id.term)
     }
 
     pub(crate) fn capture(&self) -> Capture {
@@ -127,7 +131,6 @@ impl StateMachine {
     fn publish(&mut self, mut batch: Batch) -> Result<(), Error> {
         let was_behind = self.is_behind_publisher();
         self.view.revision = self.applied.index();
-        self.view.next_expiry_ms = self.applied.state.next_expiry_ms();
         self.view.directory = self.applied.state.directory().clone();
         batch.touched.sort_unstable();
         batch.touched.dedup();
@@ -221,7 +224,6 @@ impl StateMachine {
 fn view_of(applied: &AppliedState, region: &Name, store: &Store) -> Result<View, Error> {
     let directory = applied.state.directory();
     let mut view = View { revision: applied.index(), directory: directory.clone(), ..View::default() };
-    view.next_expiry_ms = applied.state.next_expiry_ms();
     let serve = |release: &Arc<Release>| {
         load(store, release).map(|document| Arc::new(Served::new(release.clone(), document)))
     };

@@ -172,6 +172,16 @@ async fn self_repair_replaces_lost_voter() {
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_looks_up_a_request_without_asking_the_voters() {
+    let (mut cluster, _) = Cluster::with_elections(3).await;
+    let id = fresh_id();
+    let leader = cluster.isolate_leader().await;
+    let handle = &cluster.up[&leader];
+    assert_eq!(handle.look_up_as_leader(id, DEADLINE).await.unwrap().first, None);
+    assert!(handle.look_up_behind_barrier(id, DEADLINE).await.is_err());
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn leader_without_voters_ends_the_changes_that_wait() {
     const HOUR: Duration = Duration::from_secs(3_600);
     let (mut cluster, _) = Cluster::with_elections(3).await;

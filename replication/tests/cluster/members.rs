@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_model::{Mutation, Outcome};
+use meridian_proto::formats::{MIN_STATE, STATE};
 use meridian_replication::{
     ChangeError, FatalError, ListedMember, MembersChanged, MembershipChange, NotReady, Options, ProposeError,
     Readiness,
@@ -432,12 +433,12 @@ async fn interrupted_change_is_finished_by_next_leader() {
     cluster.agree().await;
 }
 
-/// Proposes a command of state version 2 until a leader decides or refuses it.
+/// Proposes a command of the newest state version until a leader decides or refuses it.
 async fn use_new_feature(cluster: &Cluster) -> Result<(), Vec<String>> {
     cluster
         .eventually("a leader answers", async || {
             let leader = &cluster.up[&cluster.leader().await];
-            let mutation = Mutation::RaiseStateVersion { version: 2 };
+            let mutation = Mutation::RaiseStateVersion { version: STATE };
             match leader.propose(fresh_id(), "test".into(), String::new(), mutation, DEADLINE).await {
                 Ok(_) => Some(Ok(())),
                 Err(ProposeError::UpgradeNeeded { nodes, .. }) => Some(Err(nodes)),
@@ -449,7 +450,7 @@ async fn use_new_feature(cluster: &Cluster) -> Result<(), Vec<String>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn new_cluster_takes_the_version_of_its_founders_although_one_is_silent() {
-    for max_state_version in [meridian_proto::formats::STATE, 3] {
+    for max_state_version in [STATE, MIN_STATE] {
         let mut cluster = Cluster::new(3);
         cluster.start(1).await;
         cluster.start(2).await;
@@ -463,6 +464,19 @@ async fn new_cluster_takes_the_version_of_its_founders_although_one_is_silent() 
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn leader_raises_the_state_to_the_minimum_while_a_member_is_down() {
+    let mut cluster = Cluster::new(3);
+    for id in 1..=3 {
+        cluster.start(id).await;
+    }
+    cluster.leader().await;
+    cluster.stop(3).await;
+    let is_raised =
+        async || cluster.up.values().all(|it| it.catalog().view().directory.state_version() == MIN_STATE);
+    cluster.until("both members have the minimum", is_raised).await;
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn state_version_rises_only_when_all_members_allow_it() {
     let (mut cluster, at) = Cluster::with_environment(3).await;
     let refused_for = async |cluster: &Cluster, why: &str| {
@@ -471,10 +485,10 @@ async fn state_version_rises_only_when_all_members_allow_it() {
     cluster.agree().await;
     cluster.stop(3).await;
     refused_for(&cluster, "node 3 does not answer").await;
-    cluster.start_with(Options { max_state_version: 1, ..cluster.options(3) }).await;
-    refused_for(&cluster, "node 3 allows only version 1").await;
+    cluster.start_with(Options { max_state_version: MIN_STATE, ..cluster.options(3) }).await;
+    refused_for(&cluster, "node 3 allows only version 9").await;
     cluster.publish(&at, "{}").await;
-    assert_eq!(cluster.up[&1].catalog().view().directory.state_version(), 1);
+    assert_eq!(cluster.up[&1].catalog().view().directory.state_version(), MIN_STATE);
 
     cluster.stop(3).await;
     cluster.start(3).await;
@@ -483,7 +497,7 @@ async fn state_version_rises_only_when_all_members_allow_it() {
     assert_eq!(use_new_feature(&cluster).await, Ok(()), "the members are asked only once");
 
     cluster.invite(4, "us-east", Some(TOKEN), false);
-    cluster.start_with(Options { max_state_version: 1, ..cluster.options(4) }).await;
+    cluster.start_with(Options { max_state_version: MIN_STATE, ..cluster.options(4) }).await;
     let refused = cluster.failed(4).await.to_string();
-    assert!(refused.contains("uses state version 2, and node 4 allows only 1"), "{refused}");
+    assert!(refused.contains("uses state version 10, and node 4 allows only 9"), "{refused}");
 }

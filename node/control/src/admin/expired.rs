@@ -1,7 +1,7 @@
 //! Lists and reinstates expired keys and tokens.
 
+use meridian_model::Mutation;
 use meridian_model::credential::ExpiredCredential;
-use meridian_model::{Mutation, Refusal};
 use meridian_proto::admin::{ListExpiredRequest, ListExpiredResponse, ReinstateRequest, ReinstateResponse};
 use meridian_serve::grpc::lookup;
 use tonic::Status;
@@ -9,7 +9,7 @@ use tonic::Status;
 use super::caller::Caller;
 use super::change::validity;
 use super::operators::{must_be_renewable, sees_token};
-use crate::{status, wire};
+use crate::wire;
 
 /// A token with 64 projects takes up to 5 KB, and a response at most 4 MiB.
 const PAGE_SIZE: usize = 500;
@@ -45,10 +45,6 @@ pub(super) async fn reinstate(
     let (id, valid_for_ms) = (lookup::id(&request.id)?, validity(request.valid_for_ms)?);
     caller.check_leader()?;
     let before = &caller.view()?.directory;
-    // Version 1 keeps no expired credentials, and the proposal would raise it in vain.
-    if before.state_version() < 2 {
-        return Err(status::refusal(&Refusal::NotExpired(id.to_string())));
-    }
     if before.known_key(id).is_none() {
         caller.within_own_validity(valid_for_ms)?;
         must_be_renewable(caller, "reinstate a token")?;

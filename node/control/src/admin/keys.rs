@@ -1,6 +1,5 @@
 //! SDK keys. The client generates a secret, and the node keeps only its hash and prefix.
 
-use meridian_flags::findings::Finding;
 use meridian_model::credential::parse_key;
 use meridian_model::{KeyHash, KeyId, KeyKind, Mutation, Outcome, Refusal, SdkKey, Targets};
 use meridian_proto::admin::{
@@ -10,7 +9,6 @@ use meridian_proto::admin::{
 use meridian_proto::admin_v2::{
     self, IssueKeyRequest, IssueKeyResponse, ListKeyKindsRequest, ListKeyKindsResponse,
 };
-use meridian_proto::formats::{CREDENTIALS_STATE_VERSION, NO_HISTORY_STATE_VERSION};
 use meridian_serve::grpc::{MAX_RESPONSE_BYTES, lookup};
 use prost::Message;
 use tonic::Status;
@@ -93,21 +91,13 @@ pub(super) async fn create_key(
     let options = narrowed.clone()?;
     let (hash, prefix) = new_secret(caller, parse_key(&request.secret, options.kind))?;
     imports::check_environment(caller, &request.secret, &environment).await?;
-    let mut warnings = match &options.targets {
+    let warnings = match &options.targets {
         Some(targets) => check_targets(caller, &environment, targets).await?,
         None => Vec::new(),
     };
 
-    // A default must not raise the state version, because that prevents a downgrade.
     let is_server_job = options.kind == KeyKind::Job && !options.is_for_page();
-    let needed = if is_server_job { CREDENTIALS_STATE_VERSION } else { NO_HISTORY_STATE_VERSION };
-    let wants_none = !options.history && options.kind != KeyKind::Public;
-    let no_history = options.no_history || (wants_none && directory.state_version() >= needed);
-    if wants_none && !no_history {
-        let text = "this key also reads earlier versions, because the cluster's upgrade is not finished: run `meridian \
-                    upgrade finish`, and replace the key by a new one";
-        warnings.push(wire::finding(&Finding::warning("key/history", text.to_owned())));
-    }
+    let no_history = options.no_history || (!options.history && options.kind != KeyKind::Public);
     let creation = Mutation::CreateKey {
         environment: environment.clone(),
         hash,

@@ -11,7 +11,6 @@ use meridian_proto::admin::{
     self, CreateOperatorRequest, CreateOperatorResponse, ListOperatorsResponse, RevokeOperatorRequest,
     RevokeOperatorResponse, RotateOperatorRequest, RotateOperatorResponse, WhoAmIResponse,
 };
-use meridian_proto::formats::{CREDENTIALS_STATE_VERSION, PENDING_STATE_VERSION};
 use meridian_proto::reason;
 use meridian_serve::auth;
 use meridian_serve::grpc::lookup;
@@ -19,7 +18,6 @@ use tonic::{Code, Status};
 
 use super::caller::Caller;
 use super::change::{overlap, validity_after_rotation};
-use crate::writes::{Conflict, WriteError};
 use crate::{status, wire};
 
 /// What `meridian.admin.v1` cannot ask of a new token.
@@ -45,14 +43,6 @@ pub(super) fn who_am_i(caller: &Caller) -> WhoAmIResponse {
     WhoAmIResponse { operator: Some(operator) }
 }
 
-/// Such a right would otherwise raise the state version, and so end the way back from an upgrade.
-pub(super) fn must_know_right(caller: &Caller, right: ApprovalRight) -> Result<(), Status> {
-    if right != ApprovalRight::None && caller.view()?.directory.state_version() < PENDING_STATE_VERSION {
-        return Err(WriteError::from(Conflict::PlansOff).into());
-    }
-    Ok(())
-}
-
 pub(super) async fn create_operator(
     caller: &Caller,
     request: CreateOperatorRequest,
@@ -67,7 +57,6 @@ pub(super) async fn create_operator(
     let Grant { role, projects, narrowing } = Grant::parse(role, &request.projects, terms.is_policy_only)
         .and_then(|grant| grant.with_approvals(terms.approvals))
         .map_err(|error| Status::invalid_argument(error.to_string()))?;
-    must_know_right(caller, narrowing.approvals)?;
     let (hash, prefix) = new_secret(caller, parse_secret(&request.token))?;
     let valid_for_ms = caller.validity_to_give(&hash, request.valid_for_ms)?;
     if terms.renewal == Renewal::Nobody && valid_for_ms.is_none() {
@@ -82,10 +71,7 @@ pub(super) async fn create_operator(
         Some(end_ms) if own.keeps_end => Some(end_ms),
         _ => (terms.renewal != Renewal::Holder && valid_for_ms.is_some()).then_some(u64::MAX),
     };
-    // A default must not raise the state version, because that prevents a downgrade.
-    let is_extendable = ends_by_ms.is_some()
-        && terms.renewal == Renewal::Admin
-        && caller.view()?.directory.state_version() >= CREDENTIALS_STATE_VERSION;
+    let is_extendable = ends_by_ms.is_some() && terms.renewal == Renewal::Admin;
     let mutation = Mutation::CreateOperator {
         hash,
         prefix,

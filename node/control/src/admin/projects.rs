@@ -6,7 +6,6 @@ use meridian_proto::admin::{
     CreateEnvironmentRequest, CreateEnvironmentResponse, CreateProjectRequest, CreateProjectResponse,
     Environment, ListProjectsResponse, Project,
 };
-use meridian_replication::failpoint::planted;
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
@@ -19,10 +18,7 @@ pub(super) async fn create_project(
 ) -> Result<CreateProjectResponse, Status> {
     let change = caller.change(&request.request_id)?;
     let project = lookup::name("project", &request.project)?;
-    // The planted bug exists only in state version 1.
-    if !planted("expire-on-jump") {
-        caller.handle().prepare_first_project(caller.time_left()).await.map_err(status::of_step)?;
-    }
+    caller.handle().prepare_first_project(caller.time_left()).await.map_err(status::of_step)?;
     change.commit(Mutation::CreateProject { project: project.clone() }).await?;
     let view = caller.handle().catalog().view();
     let created_at_ms = view.directory.project(&project).map_or(0, |created| created.created_at_ms);

@@ -115,7 +115,7 @@ impl Admin {
             issuer: Arc::unwrap_or_clone(identity.issuer),
             rules,
         };
-        response.warnings.extend(settle_lower_rules(&mut sign_in, view.directory.state_version()));
+        response.warnings.extend(settle_lower_rules(&mut sign_in));
         response.rules = sign_in.rules.keys().map(ToString::to_string).collect();
         if sign_in.grant().as_ref().is_some_and(has_too_many_scopes) {
             return Err(Status::permission_denied(format!(
@@ -147,24 +147,18 @@ fn has_too_many_scopes(grant: &Grant) -> bool {
 }
 
 /// Keeps the lower rules only where they let a person read more. Returns a warning if the token cannot have them.
-fn settle_lower_rules(sign_in: &mut SignIn, state_version: u32) -> Option<String> {
-    let obstacle = match sign_in.reading() {
+fn settle_lower_rules(sign_in: &mut SignIn) -> Option<String> {
+    let warning = match sign_in.reading() {
         None => None,
         Some(_) if sign_in.issuer.people.is_none() => None,
-        // A sign-in must neither need all members nor end the way back to the previous release.
-        Some(_) if state_version < SignIn::LOWER_RULES_STATE_VERSION => {
-            Some("the cluster's upgrade is not finished")
-        }
-        Some(reading) if has_too_many_scopes(&reading) => Some("they name too many projects"),
+        Some(reading) if has_too_many_scopes(&reading) => Some(
+            "this token does not have the reading rights of your lower rules, because they name too many projects: \
+             `meridian login --rule` chooses one",
+        ),
         Some(_) => return None,
     };
     sign_in.drop_lower_rules();
-    obstacle.map(|why| {
-        format!(
-            "this token does not have the reading rights of your lower rules, because {why}: `meridian login \
-             --rule` chooses one"
-        )
-    })
+    warning.map(str::to_owned)
 }
 
 /// Warns a person now of a rule whose changes the token cannot make, so that an incident does not reveal it.

@@ -26,9 +26,6 @@ use crate::identity::IdentityError;
 use crate::status;
 use crate::writes::check_working_leader;
 
-/// From this state version on, every member redeems codes as the leader.
-const CODES_STATE_VERSION: u32 = 5;
-
 /// A cookie holds 4 KB, and base64 adds a third.
 const MAX_PAGE_BYTES: usize = 2_000;
 
@@ -154,21 +151,11 @@ impl Console {
         Ok(Site { party, console, valid_for_ms: issuer.valid_for_ms })
     }
 
-    async fn exchange(&self, mut request: SignInRequest, from: &Extensions) -> Result<(), Status> {
+    async fn exchange(&self, request: SignInRequest, from: &Extensions) -> Result<(), Status> {
         let admin = &self.0.admin;
         let addresses = Addresses::of(&HeaderMap::new(), from);
         if check_working_leader(admin.handle()).is_ok() {
             return patiently(|| admin.exchange(request.clone(), addresses)).await.map(drop);
-        }
-        let view = admin.public_view()?;
-        if let Some(code) = request.code.take_if(|_| view.directory.state_version() < CODES_STATE_VERSION) {
-            let redeem = || async {
-                Ok(admin.shared.identities.redeem(&view.directory, &request, addresses.seen, &code).await?)
-            };
-            let tokens = patiently(redeem).await?;
-            request.needs = 0;
-            request.identity_token = tokens.id_token;
-            request.access_token = tokens.access_token.unwrap_or_default();
         }
         let leader = forward::client(admin, from, None).await?;
         forward::call(leader.sign_in(request)).await.map(drop)

@@ -15,7 +15,6 @@ use meridian_proto::admin_v2::amend_request::Amendment;
 use meridian_proto::admin_v2::{
     AmendRequest, DescribeRolloutsRequest, Goal, ListEnvironmentsRequest, Selection,
 };
-use meridian_proto::formats::PENDING_STATE_VERSION;
 use meridian_serve::grpc::lookup;
 use serde::Deserialize;
 use serde_json::{Value, json};
@@ -162,13 +161,12 @@ async fn change_queue(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, query, body } = call;
     query.finish("the body")?;
     let step: QueueStep = gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice(bytes)).await?;
-    let at = lookup::environment_name(&project, &environment)?;
     let mut asked = AmendRequest::default();
     (asked.project, asked.environment) = (project, environment);
     (asked.request_id, asked.reason) = (step.request_id, step.reason);
     asked.amendment = Some(match step.action {
         QueueAction::Approve(number) => Amendment::Approve(number),
-        QueueAction::Remove(number) => Amendment::RemoveQueued(selection(&session, &at, number)?),
+        QueueAction::Remove(number) => Amendment::RemoveQueued(selection(number)),
         QueueAction::Pause => Amendment::PauseQueue(true),
         QueueAction::Resume => Amendment::ResumeQueue(true),
     });
@@ -177,14 +175,8 @@ async fn change_queue(call: Call) -> Result<Response, Status> {
     gateway::respond(|| json!({})).await
 }
 
-/// Until an upgrade is finished, the log finds a queued change only by its objects.
-fn selection(session: &Session, at: &EnvironmentRef, number: u64) -> Result<Selection, Status> {
-    let directory = &session.caller.view()?.directory;
+fn selection(number: u64) -> Selection {
     let mut selection = Selection::default();
-    selection.objects = if directory.state_version() < PENDING_STATE_VERSION {
-        queue::find(directory, at, number)?.objects.iter().take(1).map(|it| it.id.to_string()).collect()
-    } else {
-        vec![number.to_string()]
-    };
-    Ok(selection)
+    selection.objects = vec![number.to_string()];
+    selection
 }

@@ -146,13 +146,11 @@ impl Survey {
         let mut sums = BTreeMap::<(&Name, u64), Reports>::new();
         for (node, counts) in self.answers(at, version, None) {
             let Some(counts) = counts else { continue };
-            // A node of 0.6.0 does not say which of the clients that it awaits can report.
-            let awaited = counts.roster.as_ref().map_or(0, |registry| registry.awaited);
             for key in &counts.reports {
                 let sum = sums.entry((&node.region, key.key)).or_default();
                 sum.clients += u64::from(key.clients);
                 sum.rejecting += u64::from(if has_any_accepted { key.turned } else { key.rejecting });
-                sum.unanswered += u64::from(key.unanswered.unwrap_or(awaited.min(key.clients)));
+                sum.unanswered += u64::from(key.unanswered());
             }
         }
         // A lost stream has a version only if its client has reported one.

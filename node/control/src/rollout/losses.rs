@@ -3,7 +3,6 @@
 use meridian_model::KeyId;
 use meridian_model::bounds::MAX_LOSSES;
 use meridian_model::rollout::Loss;
-use meridian_proto::formats::RESUME_STATE_VERSION;
 
 use super::groups::Group;
 use super::judge::Evidence;
@@ -12,8 +11,7 @@ use super::rule::{Counts, Verdict};
 /// A group of the stage that has lost many clients, and that the log does not know yet.
 pub(super) fn unrecorded(evidence: &Evidence<'_>, groups: &[Group]) -> Option<(Loss, String)> {
     let Evidence { rollout, survey, .. } = *evidence;
-    // A guard must not raise the state version.
-    if survey.directory.state_version() < RESUME_STATE_VERSION || rollout.losses.len() >= MAX_LOSSES {
+    if rollout.losses.len() >= MAX_LOSSES {
         return None;
     }
     groups.iter().find_map(|group| {

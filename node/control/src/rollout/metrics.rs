@@ -72,10 +72,6 @@ impl Metrics {
     pub(super) fn follow(&self, directory: &Directory, counted: &mut Option<u64>) {
         self.running.set(directory.running_rollouts().count() as i64);
         let Some(after) = counted.replace(directory.audit_head().sequence) else { return };
-        // Spares a cluster without a policy the decoding of each record.
-        if directory.state_version() < 3 {
-            return;
-        }
         let records = directory.audit(after).filter_map(|(_, link)| link.record().ok());
         for record in records.filter(|record| record.outcome == DONE) {
             if record.action == action::PUBLISH_NOW {

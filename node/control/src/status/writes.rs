@@ -90,11 +90,7 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::JustTakenBack { .. } | Conflict::StopIsNewer { .. } => reason::ROLLOUT_MOVED,
         Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,
         Conflict::NoRollout(_) => reason::NO_ROLLOUT,
-        Conflict::PinsOff
-        | Conflict::PlansOff
-        | Conflict::SchemaOff
-        | Conflict::StopValueOff(_)
-        | Conflict::ResumeOff { .. } => reason::UPGRADE_NEEDED,
+        Conflict::SchemaOff => reason::UPGRADE_NEEDED,
         Conflict::NoPayloads | Conflict::TooManyStops(_) | Conflict::TooManyFlags => reason::TOO_MANY_OBJECTS,
         Conflict::NeedsValue { ways, .. } => {
             return with_findings(Code::FailedPrecondition, reason::NO_SWITCH, text, &ways);

@@ -29,7 +29,7 @@ pub(super) struct Attempt<'a> {
 pub(super) struct Prepared {
     /// `None` if all regions have what the write asks for.
     pub(super) mutation: Option<Mutation>,
-    /// `None` below state version 4.
+    /// `None` if the write has nothing to record.
     pub(super) facts: Option<Facts>,
     /// Complete for a dry run.
     pub(super) receipt: Receipt,

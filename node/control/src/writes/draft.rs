@@ -53,6 +53,11 @@ impl Edited {
         let document = Document::seal(new.format(), new.document().clone());
         Ok(Self { old: layer.served.clone(), new, published, document, warnings })
     }
+
+    /// A change that the log has already, with the `document` that it made.
+    pub(crate) fn committed(old: Arc<Index>, new: Arc<Index>, document: Document) -> Self {
+        Self { old, new, published: BTreeMap::new(), document, warnings: Vec::new() }
+    }
 }
 
 pub(crate) struct Draft {
@@ -71,10 +76,10 @@ pub(crate) struct Draft {
 }
 
 impl Draft {
-    pub(crate) fn new(newest: Edited, settled: Option<Edited>, changes: &[(Id, Change)]) -> Self {
+    pub(crate) fn new(newest: Edited, settled: Option<Edited>, ids: &[Id]) -> Self {
         let (mut changed, mut positions, mut diff, mut left_out) = (Vec::new(), Vec::new(), String::new(), 0);
         let deadline = Instant::now() + DIFF_TIMEOUT;
-        for (position, (id, _)) in changes.iter().enumerate() {
+        for (position, id) in ids.iter().enumerate() {
             let mut documents = [&newest].into_iter().chain(&settled);
             let Some(Edited { old, new, .. }) = documents.find(|edited| edited.old.differs(&edited.new, id))
             else {

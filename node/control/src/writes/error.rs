@@ -117,27 +117,12 @@ pub(crate) enum Conflict {
     )]
     NoPayloads,
     #[error(
-        "pins are off, so --keep-pins would not keep any flag disabled: `meridian upgrade finish` turns them on"
-    )]
-    PinsOff,
-    #[error(
-        "a kill switch with a value needs state version 5: run `meridian upgrade finish`, or use \
-         `meridian flag set {0} FILE --now --reason TEXT`"
-    )]
-    StopValueOff(EnvironmentRef),
-    #[error("{what} needs state version 6: run `meridian upgrade finish`, or {way}")]
-    ResumeOff { what: &'static str, way: &'static str },
-    #[error(
         "the queue of {at} {problem}: wait with `meridian rollout wait {at}`, or free a place with `meridian \
          queue remove {at} ID`"
     )]
     QueueFull { at: EnvironmentRef, problem: String },
     #[error("{at} needs a second person for this change: {}", way_to_approval(*.kind))]
     NeedsApproval { at: EnvironmentRef, kind: super::route::Kind },
-    #[error(
-        "approvals, schedules, schemas and ramps with --bake need state version 9: run `meridian upgrade finish`"
-    )]
-    PlansOff,
     #[error(
         "nodes of 0.7.0 could not apply this schema, so it needs state version 10: run `meridian upgrade finish`"
     )]

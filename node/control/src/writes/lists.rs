@@ -3,12 +3,11 @@
 use meridian_flags::findings::rule;
 use meridian_flags::objects::Type;
 use meridian_flags::pins::{Effect as PinEffect, HeldIds, PinHit};
+use meridian_model::Mutation;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdListChange, IdListName, IdListRef};
-use meridian_model::{Mutation, wire};
 
 use super::attempt::{Attempt, Prepared};
-use super::log::Log;
 use super::pins::PinCheck;
 use super::{Effect, ListChange, ListChanged, Mode, Receipt, Write, WriteError};
 
@@ -28,7 +27,7 @@ pub(super) fn prepare_list(
     }
     let origin = options.source.unwrap_or(if change.is_file() { Origin::Publish } else { Origin::Objects });
     let writer = pins.writer(origin);
-    let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
+    let mut pin_check = PinCheck::unguarded(pins.facts(origin));
     let mut receipt = Receipt::new(Effect::ListChanged(ListChanged::default()), directory.head(at));
     let mut mutation = list_mutation(attempt.write, name, change);
     let mut ids = match &mut mutation {
@@ -57,12 +56,6 @@ pub(super) fn prepare_list(
         }
         pin_check.ruling.hits = met.into_iter().map(|(number, pin)| PinHit { number, pin, effect }).collect();
     }
-    if let Some(facts) = &mut pin_check.facts
-        && effect == PinEffect::Kept
-    {
-        // A retry may meet other pins.
-        facts.fingerprint = Some(wire::fingerprint(&list_mutation(attempt.write, name, change)));
-    }
     pins.refuse_pinned(&pin_check)?;
 
     let is_changed = receipt.effect != Effect::Unchanged;
@@ -79,18 +72,8 @@ pub(super) fn prepare_list(
         }
         pin_check.ruling.new.pins.extend(pin);
     }
-    let facts = pins.record(pin_check, &mut receipt);
+    let facts = Some(pins.record(pin_check, &mut receipt));
     Ok(Prepared { mutation: is_changed.then_some(mutation), facts, receipt })
-}
-
-/// Answers a retry. The log compares it with the first attempt.
-pub(super) async fn repeat_list(
-    log: &Log<'_>,
-    name: &IdListName,
-    change: &ListChange,
-) -> Result<Receipt, WriteError> {
-    let first = log.propose(log.write.id, list_mutation(log.write, name, change), None).await?;
-    log.complete(Receipt::new(Effect::ListChanged(ListChanged::default()), 0), first)
 }
 
 pub(super) fn list_mutation(write: &Write, name: &IdListName, change: &ListChange) -> Mutation {

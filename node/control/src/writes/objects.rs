@@ -30,7 +30,7 @@ use super::log::gap_before;
 use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
 use super::route::{Stages, route};
 use super::size::bounds;
-use super::{Conflict, Effect, Kind, Mode, NamedChange, Pace, Receipt, Route, Write, WriteError, schedule};
+use super::{Effect, Kind, Mode, NamedChange, Pace, Receipt, Route, Write, WriteError, schedule};
 use crate::writes::draft::Draft;
 pub(crate) use derive::resolve;
 pub(super) use derive::{Bases, Derived};
@@ -82,18 +82,12 @@ pub(super) async fn prepare_with_lost(
         is_queued,
         compared: options.based_on,
         lost,
-        ..Bases::default()
     };
-    let derived = derive(attempt, changes, format, bases, attempt.pins().all()).await?;
+    let derived = derive(attempt, changes, format, bases).await?;
     resumes::refuse_ahead_of_mirror(attempt, &derived)?;
     let draft = &derived.draft;
     if is_queued {
         must_not_be_queued(attempt, &derived)?;
-        if derived.changes.contains(&ObjectChange::Resume) && !attempt.pins().has_resumes() {
-            return Err(
-                Conflict::ResumeOff { what: "a queued resume", way: "resume it after the rollout" }.into()
-            );
-        }
     }
     resumes::refuse_ahead_of_queue(attempt, &derived, is_queued)?;
     // After a restore, clients may hold lost versions, which only a new version replaces.
@@ -108,7 +102,7 @@ pub(super) async fn prepare_with_lost(
         receipt.revision = attempt.revision;
         receipt.settled_version = bases.settled.map_or(environment.head, |settled| settled.version);
         let facts = object_facts(attempt, &derived, &mut receipt).await?;
-        return Ok(Prepared { mutation: None, facts, receipt });
+        return Ok(Prepared { mutation: None, facts: Some(facts), receipt });
     }
     let bounds = bounds(attempt.write, directory);
     draft.documents().try_for_each(|edited| bounds.check_edit(edited, only_switches))?;
@@ -135,8 +129,7 @@ pub(super) async fn prepare_with_lost(
         }
         // This also warns about pins, because the queue's release has no operator to tell.
         let facts = object_facts(attempt, &derived, &mut receipt).await?;
-        let drops = facts.map(|facts| facts.drops).unwrap_or_default();
-        return enqueue(attempt, &derived, drops, receipt).await;
+        return enqueue(attempt, &derived, facts.drops, receipt).await;
     }
 
     let pace = match &draft.settled {
@@ -188,7 +181,7 @@ pub(super) async fn prepare_with_lost(
         pace,
         overrides,
     };
-    Ok(Prepared { mutation: Some(publish), facts, receipt })
+    Ok(Prepared { mutation: Some(publish), facts: Some(facts), receipt })
 }
 
 /// Describes changes on the newest document, without the checks of a write, and returns the document with them.
@@ -199,7 +192,7 @@ pub(super) async fn preview(
     let at = &attempt.write.at;
     let head = attempt.directory.head(at);
     let bases = Bases { newest: attempt.directory.release(at, head), ..Bases::default() };
-    let derived = derive(attempt, changes, None, bases, attempt.pins().all()).await?;
+    let derived = derive(attempt, changes, None, bases).await?;
     Ok((describe(&derived.draft, head), derived.draft.newest.new))
 }
 

@@ -16,7 +16,6 @@ use meridian_model::pin::{Cause, Numbered, Pin};
 use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Version};
-use meridian_proto::formats::{PINS_STATE_VERSION, RESUME_STATE_VERSION, STOPS_STATE_VERSION};
 use meridian_replication::failpoint::planted;
 
 use super::documents::Documents;
@@ -27,10 +26,8 @@ pub(super) use warnings::warn_as_recorded;
 const MAX_RECORDED_WARNINGS: usize = 8;
 
 /// What a write does to pins.
-#[derive(Default)]
 pub(super) struct PinCheck {
-    /// `None` below state version 4, which has no pins.
-    pub(super) facts: Option<Facts>,
+    pub(super) facts: Facts,
     pub(super) ruling: Ruling,
     /// The document of the ruling, ready for the log.
     pub(super) kept: Option<Document>,
@@ -41,16 +38,19 @@ pub(super) struct PinCheck {
 }
 
 impl PinCheck {
+    /// For a write that the log takes whatever pins come meanwhile.
+    pub(super) fn unguarded(facts: Facts) -> Self {
+        Self { facts, ruling: Ruling::default(), kept: None, is_unchecked: false, held_moves: Vec::new() }
+    }
+
     /// For a write that a pin can refuse.
-    pub(super) fn new(mut facts: Option<Facts>, directory: &Directory, at: &EnvironmentRef) -> Self {
-        if let Some(facts) = &mut facts
-            && !planted("pins-unchecked-race")
-        {
+    pub(super) fn new(mut facts: Facts, directory: &Directory, at: &EnvironmentRef) -> Self {
+        if !planted("pins-unchecked-race") {
             let counter = directory.pinning(at).map_or(0, |pinning| pinning.counter);
             facts.seen =
                 Some(Seen { counter, rollout: directory.running_rollout(at).map(|running| running.version) });
         }
-        Self { facts, ..Self::default() }
+        Self::unguarded(facts)
     }
 
     /// Whether nothing but what is kept tells the document from the newest one.
@@ -88,7 +88,7 @@ impl Pins<'_> {
         document: &Document,
         pin_check: &mut PinCheck,
     ) -> Result<(), WriteError> {
-        let Some(origin) = pin_check.facts.as_ref().map(|facts| facts.origin) else { return Ok(()) };
+        let origin = pin_check.facts.origin;
         let has_pins = self.directory.listed_pins(&self.write.at).any(|pin| !pin.is_of_list());
         let has_source = self.directory.pinning(&self.write.at).is_some_and(|it| it.source.is_some());
         // A mirror's check also finds a document that changes nothing, and a flag that is off at the source.
@@ -142,15 +142,15 @@ impl Pins<'_> {
             Ok((ruling, sealed, held_moves))
         });
         (pin_check.ruling, pin_check.kept, pin_check.held_moves) = judged.await?;
-        if let Some((facts, changed)) = pin_check.facts.as_mut().zip(pin_check.ruling.changed.as_ref()) {
-            facts.changed = Some(ChangedIds::new(head, changed));
+        if let Some(changed) = &pin_check.ruling.changed {
+            pin_check.facts.changed = Some(ChangedIds::new(head, changed));
         }
         Ok(())
     }
 
     pub(super) fn refuse_pinned(&self, pin_check: &PinCheck) -> Result<(), WriteError> {
         // A rollback keeps off what a mirror has off, unless that is all that it would change.
-        let is_repaired = pin_check.facts.as_ref().is_some_and(|facts| facts.origin == Origin::Rollback)
+        let is_repaired = pin_check.facts.origin == Origin::Rollback
             && pin_check.kept.is_some()
             && !pin_check.is_all_kept();
         if !self.write.options.keep_pins && !is_repaired {
@@ -175,11 +175,11 @@ impl Pins<'_> {
     }
 
     /// Puts a check into the receipt and into the facts for the log.
-    pub(super) fn record(&self, pin_check: PinCheck, receipt: &mut Receipt) -> Option<Facts> {
+    pub(super) fn record(&self, pin_check: PinCheck, receipt: &mut Receipt) -> Facts {
         let directory = self.directory;
         let kept_stops = pin_check.ruling.kept_stops().map(|hit| hit.number).collect();
         let PinCheck { facts, mut ruling, is_unchecked, held_moves, .. } = pin_check;
-        let mut facts = Facts { kept_stops, publications: self.publications(&ruling.published), ..facts? };
+        let mut facts = Facts { kept_stops, publications: self.publications(&ruling.published), ..facts };
         let off = ruling.published.into_iter().filter(|(_, published)| *published == Published::Off);
         receipt.off_in_document = off.map(|(id, _)| id).collect();
         let at = &self.write.at;
@@ -218,12 +218,7 @@ impl Pins<'_> {
         receipt.warnings.extend(warnings::of_unused(at, &self.write.options.over, directory));
         facts.new_pins = ruling.new.pins;
         receipt.pins = ruling.hits;
-        Some(facts)
-    }
-
-    /// Whether the log takes what a resume needs.
-    pub(super) fn has_resumes(&self) -> bool {
-        self.directory.state_version() >= RESUME_STATE_VERSION
+        facts
     }
 
     /// How the stops know their flags in this version.
@@ -233,9 +228,6 @@ impl Pins<'_> {
     }
 
     fn publications(&self, published: &[(Id, Published)]) -> Vec<Publication> {
-        if !self.has_resumes() {
-            return Vec::new();
-        }
         let options = &self.write.options;
         // Such a write first makes a release with the settled document.
         let replaces = options.when_busy == WhenBusy::Replace && options.pace != Pace::Now;
@@ -286,7 +278,6 @@ impl Pins<'_> {
             keeps: options.keep_pins,
             is_staged: self.may_be_staged(origin) || planted("keep-pins-from-rollout"),
             undoes: None,
-            has_stops: self.directory.state_version() >= STOPS_STATE_VERSION,
             pinning: self.directory.pinning(&self.write.at).cloned().unwrap_or_default(),
         }
     }
@@ -305,9 +296,8 @@ impl Pins<'_> {
         }
     }
 
-    /// The facts of a write that has met no pin yet. `None` if the cluster takes no facts.
-    pub(super) fn facts(&self, origin: Origin) -> Option<Facts> {
-        (self.directory.state_version() >= PINS_STATE_VERSION)
-            .then(|| Facts::new(origin, self.sender.author.principal()))
+    /// The facts of a write that has met no pin yet.
+    pub(super) fn facts(&self, origin: Origin) -> Facts {
+        Facts::new(origin, self.sender.author.principal())
     }
 }

@@ -2,38 +2,37 @@
 //!
 //! The leader prepares a write on its own view, and the log decides. Two rules keep that safe:
 //!
-//! - The leader refuses a write, or calls it unchanged, only after it has looked up the request id behind a read barrier.
-//!   Otherwise a retry would be refused for its own result, and a deposed leader would judge by an old view.
+//! - The leader proposes without a read barrier, so a write takes one round trip. But it refuses a write, or calls it unchanged,
+//!   only after it has looked up the request id behind a barrier. Otherwise a retry would be refused for its own result, and a
+//!   deposed leader would judge by an old view.
 //! - The log calls a write stale if a pin or a rollout has come since that view. The leader then prepares it again.
 
 use std::sync::Arc;
 
-use meridian_model::facts::Origin;
+use meridian_model::facts::{Facts, Origin};
 use meridian_model::id_list::IdListName;
 use meridian_model::queue::QueuedChange;
 use meridian_model::{Format, Mutation, Outcome, Refusal};
-use meridian_proto::formats::PINS_STATE_VERSION;
-use meridian_replication::Committed;
+use meridian_replication::Lookup;
 use meridian_replication::reads::catalog::View;
 
 use super::attempt::{Attempt, Prepared};
 use super::changes::record_changes;
 use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
-use super::lists::{prepare_list, repeat_list};
+use super::lists::prepare_list;
 use super::log::Log;
 use super::objects::prepare_objects;
-use super::objects::repeat::repeat_objects;
-use super::publish::{prepare_publish, repeat_publish};
+use super::publish::prepare_publish;
 use super::queue::{entry_of, overtaken};
 use super::reconciliation::prepare_reconciliation;
 use super::request::Timing;
-use super::rollback::{prepare_rollback, repeat_rollback};
+use super::rollback::prepare_rollback;
 use super::route::{Stages, route};
 use super::validation::{Valid, validate};
 use super::{
     Author, Conflict, Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Receipt, Route, Sender,
-    Shared, To, What, WhenBusy, Write, WriteError, Writes, approvals, schemas,
+    Shared, To, What, WhenBusy, Write, WriteError, Writes, approvals, retry, schemas,
 };
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
@@ -53,7 +52,7 @@ pub(super) struct Job<'a> {
 }
 
 /// [`What`], after a document has passed the rules of its format.
-enum Validated<'a> {
+pub(super) enum Validated<'a> {
     Document(Valid),
     Objects { changes: &'a [NamedChange], format: Option<Format> },
     Rollback(To),
@@ -167,37 +166,61 @@ impl<'a> Job<'a> {
     }
 
     async fn attempt(&self, what: &Validated<'_>) -> Result<Receipt, WriteError> {
-        // An ordinary publish passes on this node's view alone.
-        if !self.depends_on_state() {
-            match self.prepare(&self.log.view(), what).await {
-                Ok(prepared) if prepared.receipt.effect != Effect::Unchanged => {
-                    return self.commit(prepared).await;
-                }
-                Err(error) if !error.is_refusal() => return Err(error),
-                Ok(_) | Err(_) => {}
+        if self.depends_on_state() {
+            self.log.check_leader()?;
+            let lookup = self.log.handle.look_up_as_leader(self.write.id, self.sender.time_left()).await?;
+            if let Some(first) = self.first_receipt(what, lookup).await? {
+                return Ok(first);
             }
         }
-        Box::pin(self.attempt_behind_barrier(what)).await
+        let view = self.log.view();
+        match self.prepare(&view, what).await {
+            Ok(prepared) if prepared.receipt.effect != Effect::Unchanged => {
+                self.commit_once(prepared, what).await
+            }
+            Err(error) if !error.is_refusal() => Err(error),
+            unproved => Box::pin(self.confirm(what, view.revision, unproved)).await,
+        }
     }
 
-    async fn attempt_behind_barrier(&self, what: &Validated<'_>) -> Result<Receipt, WriteError> {
-        if let Some(first) = self.first_receipt(what).await? {
+    /// Answers with a refusal or "unchanged" only if that holds behind a barrier. `unproved` was prepared at `revision`.
+    async fn confirm(
+        &self,
+        what: &Validated<'_>,
+        revision: u64,
+        unproved: Result<Prepared, WriteError>,
+    ) -> Result<Receipt, WriteError> {
+        if let Some(first) = self.first_receipt_behind_barrier(what).await? {
             return Ok(first);
         }
-        match self.prepare(&self.log.view(), what).await {
-            Ok(prepared) if prepared.mutation.is_some() => self.commit(prepared).await,
+        let view = self.log.view();
+        match if view.revision == revision { unproved } else { self.prepare(&view, what).await } {
+            Ok(prepared) if prepared.mutation.is_some() => self.commit_once(prepared, what).await,
             Ok(unchanged) => self.settle(unchanged, what).await,
             // An earlier attempt may have committed since the look-up, so that the request has met its own result.
-            Err(error) if error.is_refusal() => self.first_receipt(what).await?.ok_or(error),
+            Err(error) if error.is_refusal() && view.revision != revision => {
+                self.first_receipt_behind_barrier(what).await?.ok_or(error)
+            }
             Err(error) => Err(error),
+        }
+    }
+
+    /// Lets the log recognise an earlier attempt that has committed since the look-up.
+    async fn commit_once(&self, mut prepared: Prepared, what: &Validated<'_>) -> Result<Receipt, WriteError> {
+        if let Some(facts) = &mut prepared.facts {
+            facts.fingerprint = Some(retry::request_hash(self.write, what));
+        }
+        match self.commit(prepared).await {
+            // A leader of 0.7.0 has remembered another hash, or the earlier attempt had another effect.
+            Err(error @ WriteError::Refused(Refusal::RequestIdReused)) => {
+                Box::pin(self.first_receipt_behind_barrier(what)).await?.ok_or(error)
+            }
+            receipt => receipt,
         }
     }
 
     /// Derives the document, compares it with those that regions serve, and checks pins and policy.
     async fn prepare(&self, view: &View, what: &Validated<'_>) -> Result<Prepared, WriteError> {
-        if self.write.options.keep_pins && view.directory.state_version() < PINS_STATE_VERSION {
-            return Err(Conflict::PinsOff.into());
-        }
         if self.write.options.source == Some(Origin::Apply) && view.directory.mirror(&self.write.at).is_some()
         {
             return Err(Conflict::Mirrored(self.write.at.clone()).into());
@@ -252,8 +275,12 @@ impl<'a> Job<'a> {
         let mutation = mutation.ok_or(WriteError::Interrupted)?;
         // The log checks the bound of the queue before it takes facts, so the drops go ahead.
         // The turn keeps their places free.
-        if let Some(drops) = facts.take_if(|_| matches!(receipt.effect, Effect::Queued(_))) {
-            Box::pin(self.log.amend(drops)).await?;
+        if let (Effect::Queued(_), Some(facts)) = (receipt.effect, &mut facts)
+            && !facts.drops.is_empty()
+        {
+            let drops = std::mem::take(&mut facts.drops);
+            Box::pin(self.log.amend(Facts { drops, ..Facts::new(facts.origin, facts.principal.clone()) }))
+                .await?;
         }
         let committed = self.log.propose(self.write.id, mutation, facts).await?;
         let mut receipt = self.log.complete(receipt, committed)?;
@@ -270,7 +297,7 @@ impl<'a> Job<'a> {
         }
         // Uses up the request id. Otherwise a delayed or repeated attempt could undo a later write.
         if self.log.propose(self.write.id, Mutation::Settle, None).await?.outcome != SETTLED {
-            return self.first_receipt(what).await?.ok_or(Refusal::RequestIdReused.into());
+            return self.first_receipt_behind_barrier(what).await?.ok_or(Refusal::RequestIdReused.into());
         }
         Ok(prepared.receipt)
     }
@@ -297,36 +324,40 @@ impl<'a> Job<'a> {
         Ok(self.prepare(&view, what).await?.receipt)
     }
 
-    /// Whether the mutation of a retry could differ from that of its first attempt. The log would then take the retry
-    /// for another request, so the leader looks up the id first.
+    /// Whether the write is made from the state. It then needs a view with all acknowledged changes, and its retry would
+    /// describe another change than its first attempt.
     fn depends_on_state(&self) -> bool {
         match self.write.what {
             What::Document { .. } => self.write.options.keep_pins,
             What::Rollback(To::Revert(..)) => false,
             What::Objects { .. } | What::Rollback(_) | What::Reconciliation(_) | What::Schemas => true,
-            // Here the look-up is for its barrier, because the log does not check the pins of lists again.
+            // The log does not check the pins of lists again.
             What::List(_, ref change) => self.write.options.source.is_some() || change.is_file(),
         }
     }
 
-    /// The receipt of a request that the log has decided. Afterwards the view has all earlier commits.
-    async fn first_receipt(&self, what: &Validated<'_>) -> Result<Option<Receipt>, WriteError> {
+    /// Afterwards the view has all earlier commits.
+    async fn first_receipt_behind_barrier(
+        &self,
+        what: &Validated<'_>,
+    ) -> Result<Option<Receipt>, WriteError> {
         self.log.check_leader()?;
-        let (outcome, revision) = self.log.handle.outcome(self.write.id, self.sender.time_left()).await?;
+        let lookup = self.log.handle.look_up_behind_barrier(self.write.id, self.sender.time_left()).await?;
+        self.first_receipt(what, lookup).await
+    }
+
+    /// The receipt of a request that the log has decided.
+    async fn first_receipt(
+        &self,
+        what: &Validated<'_>,
+        lookup: Lookup,
+    ) -> Result<Option<Receipt>, WriteError> {
         // A request that changed nothing gets that receipt for as long as it is true.
-        let Some(outcome) = outcome.filter(|outcome| *outcome != SETTLED) else { return Ok(None) };
-        let first = Committed { revision, outcome };
+        let Some(first) = lookup.first.filter(|first| first.outcome != SETTLED) else { return Ok(None) };
         let view = self.log.view();
-        let attempt = &self.on(&view);
-        let receipt = match what {
-            Validated::Document(valid) => repeat_publish(&self.log, attempt, valid, first).await,
-            Validated::Objects { changes, format } => repeat_objects(attempt, changes, *format, first).await,
-            Validated::Rollback(to) => repeat_rollback(&self.log, *to, first).await,
-            Validated::List(name, change) => repeat_list(&self.log, name, change).await,
-            Validated::Reconciliation(_) => self.log.complete(Receipt::new(Effect::Released, 0), first),
-            Validated::Schemas => Err(Refusal::RequestIdReused.into()),
-        };
-        receipt.map(Some)
+        Box::pin(retry::first_receipt(&self.log, &self.on(&view), what, first, lookup.revision))
+            .await
+            .map(Some)
     }
 
     async fn take_turn(&self) -> Result<impl Sized + use<>, WriteError> {

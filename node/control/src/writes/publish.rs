@@ -7,15 +7,14 @@ use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::facts::Origin;
 use meridian_model::rollout::Overrides;
 use meridian_model::state::PublishPlan;
-use meridian_model::{Document, Mutation, Refusal, Role, Shown, wire};
-use meridian_replication::Committed;
+use meridian_model::{Document, Mutation, Refusal, Role, Shown};
 
 use super::attempt::{Attempt, Prepared};
 use super::changes::describe_document;
 use super::checks::{Candidate, base, check, check_first, refuse_unaccepted, was_recent};
 use super::error::and_more;
 use super::faults::Written;
-use super::log::{Log, gap_before};
+use super::log::gap_before;
 use super::pins::PinCheck;
 use super::queue::let_queue_go_first;
 use super::size::bounds;
@@ -54,7 +53,6 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         bounds(attempt.write, directory).check_rollback(kept)?;
     }
     let document = pin_check.kept.as_ref().unwrap_or(&valid.document).clone();
-    let has_stops = pin_check.ruling.kept_stops().next().is_some();
     let is_repeat = is_repeat(&document);
     if is_repeat {
         pin_check.ruling.leave_pins();
@@ -122,12 +120,7 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     receipt.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
     receipt.git_revert = git_revert;
     receipt.written = Written::whole(&document);
-    let mut facts = pins.record(pin_check, &mut receipt);
-    if has_stops && let Some(facts) = &mut facts {
-        // A retry may meet other stops.
-        let as_sent = publish_mutation(attempt, valid.document.clone(), overrides.clone());
-        facts.fingerprint = Some(wire::fingerprint(&as_sent));
-    }
+    let facts = Some(pins.record(pin_check, &mut receipt));
     receipt.warnings.extend(warnings);
     receipt.warnings.extend(valid.warnings.iter().cloned());
     if effect == Effect::Released && (options.describes || options.mode == Mode::DryRun) {
@@ -142,41 +135,31 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
             None => schedule::of_running(directory, at, version),
         };
     }
-    let mutation = served.is_none().then(|| publish_mutation(attempt, document, overrides));
+    let mutation = served.is_none().then(|| publish_mutation(attempt.write, document, overrides));
     Ok(Prepared { mutation, facts, receipt })
 }
 
-/// Answers a retry. The log compares it with the first attempt, unless it depends on `keep_pins`.
-pub(super) async fn repeat_publish(
-    log: &Log<'_>,
-    attempt: &Attempt<'_>,
-    valid: &Valid,
-    mut first: Committed,
-) -> Result<Receipt, WriteError> {
-    let Write { at, options, id, .. } = attempt.write;
-    if !options.keep_pins {
-        let mutation = publish_mutation(attempt, valid.document.clone(), options.overrides());
-        first = log.propose(*id, mutation, None).await?;
-    }
+/// The receipt of a retry, which the log's first outcome completes.
+pub(super) fn repeated_publish(attempt: &Attempt<'_>, valid: &Valid) -> Receipt {
+    let Write { at, options, .. } = attempt.write;
     let mut receipt = Receipt::new(Effect::Released, 0);
     receipt.release = Some(attempt.draft_release(&valid.document, 0, options.message.clone()));
     receipt.warnings.clone_from(&valid.warnings);
     receipt.written = Written::whole(&valid.document);
     receipt.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(attempt.directory, at);
-    log.complete(receipt, first)
+    receipt
 }
 
-fn publish_mutation(attempt: &Attempt<'_>, document: Document, overrides: Overrides) -> Mutation {
-    let Write { at, options, .. } = attempt.write;
+pub(super) fn publish_mutation(write: &Write, document: Document, overrides: Overrides) -> Mutation {
+    let Write { at, options, .. } = write;
     Mutation::Publish {
         environment: at.clone(),
         document,
         expect_version: options.expect_version,
         message: options.message.clone(),
-        // Lets the log refuse the second of two concurrent publishes. Nodes that know only state version 1 ignore the
-        // field, and would diverge.
-        keep_format: !options.accepted.has_format() && attempt.directory.state_version() >= 2,
-        pace: attempt.write.options.pace.for_log(),
+        // Lets the log refuse the second of two concurrent publishes.
+        keep_format: !options.accepted.has_format(),
+        pace: options.pace.for_log(),
         overrides,
         settled: None,
     }

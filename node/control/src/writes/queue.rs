@@ -106,8 +106,7 @@ pub(super) async fn enqueue(
     let amendment = Amendment::Enqueue(Box::new(change));
     let mutation =
         Some(Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() });
-    let facts = if drops.is_empty() { None } else { attempt.pins().facts(Origin::Queue) };
-    Ok(Prepared { mutation, facts: facts.map(|facts| Facts { drops, ..facts }), receipt })
+    Ok(Prepared { mutation, facts: Some(Facts { drops, ..attempt.pins().facts(Origin::Queue) }), receipt })
 }
 
 fn why_full(queue: &[&QueuedChange], change: &QueuedChange) -> Option<String> {
@@ -227,17 +226,12 @@ impl Writes {
     /// The leader's task that releases each step that is due.
     pub(crate) async fn release_queues(&self) -> Infallible {
         let mut ticks = meridian_serve::ticks(ROUND_INTERVAL);
-        let mut is_new_leader = true;
         let mut compared = BTreeMap::new();
         let mut counted_ms = self.handle().now_ms();
         loop {
             ticks.tick().await;
             if self.handle().check_leader().is_err() {
-                is_new_leader = true;
                 continue;
-            }
-            if is_new_leader {
-                is_new_leader = self.hasten_inherited_stops().await.is_err();
             }
             let view = self.handle().catalog().view();
             let directory = &view.directory;
@@ -273,14 +267,15 @@ impl Writes {
             why: format!("{} changed {}", newest.author, Shown(&id)),
         });
         let drops: Vec<_> = drops.collect();
+        if drops.is_empty() {
+            return Ok(());
+        }
         // The log takes the drops only while this version is the newest.
         let changed = Some(ChangedIds::new(newest.version, &[]));
         // A drop of the queue's own raises an alert.
         let is_automatic = matches!(newest.provenance.origin, Some(Origin::Revert | Origin::Mirror));
-        match job.on(view).pins().facts(if is_automatic { Origin::Queue } else { Origin::Objects }) {
-            Some(facts) if !drops.is_empty() => job.log.amend(Facts { drops, changed, ..facts }).await,
-            _ => Ok(()),
-        }
+        let facts = job.on(view).pins().facts(if is_automatic { Origin::Queue } else { Origin::Objects });
+        job.log.amend(Facts { drops, changed, ..facts }).await
     }
 
     /// The newest document with the next step of each of these changes. Any member answers.
@@ -339,8 +334,7 @@ impl Writes {
         if !drops.is_empty() {
             let write = write_of(at, head, &[]);
             let job = Job::new(&self.0, &sender, &write);
-            let Some(facts) = job.on(&view).pins().facts(Origin::Queue) else { return Ok(()) };
-            job.log.amend(Facts { drops, ..facts }).await?;
+            job.log.amend(Facts { drops, ..job.on(&view).pins().facts(Origin::Queue) }).await?;
         }
         let release = async |queued: &[Numbered]| {
             let write = write_of(at, head, &queued.iter().map(|(_, change)| &**change).collect::<Vec<_>>());
@@ -417,7 +411,6 @@ fn write_of(at: &EnvironmentRef, head: Version, changes: &[&QueuedChange]) -> Wr
     accepted.dedup();
     let options = Options {
         based_on: Some(head),
-        is_from_queue: true,
         is_approved: changes
             .iter()
             .all(|change| change.plan.approval != Approval::NotAsked || change.plan.steps_done > 0),

@@ -123,7 +123,7 @@ async fn republish(attempt: &Attempt<'_>, newest: &Release, message: &str) -> Re
         directory.plan_publish(at, document.digest, document.format, expect_version, &pace, &overrides)?;
     let mut receipt = Receipt::new(Effect::Released, plan.version);
     receipt.release = Some(attempt.draft_release(&document, plan.version, message.to_owned()));
-    let facts = PinCheck::new(attempt.pins().facts(Origin::Objects), directory, at).facts;
+    let facts = Some(PinCheck::new(attempt.pins().facts(Origin::Objects), directory, at).facts);
     let publish = Mutation::Publish {
         environment: at.clone(),
         document,

@@ -116,9 +116,7 @@ pub(crate) struct Options {
     pub(crate) allow_new_environment: bool,
     /// A check, a ramp or an alert sends the write.
     pub(crate) is_automatic: bool,
-    /// The leader releases changes that have waited for a rollout.
-    pub(crate) is_from_queue: bool,
-    /// Those changes have an approval, or need none.
+    /// The queued changes that the leader releases have an approval, or need none.
     pub(crate) is_approved: bool,
     /// Makes the write an entry of the queue, also while no rollout runs.
     pub(crate) timing: Option<Timing>,
@@ -260,7 +258,6 @@ impl Options {
             mode: _,
             allow_new_environment: _,
             is_automatic: _,
-            is_from_queue: _,
             is_approved: _,
             timing: _,
             schemas: _,

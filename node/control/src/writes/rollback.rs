@@ -10,15 +10,13 @@ use meridian_model::facts::{Origin, Seen};
 use meridian_model::pin::Cause;
 use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
-use meridian_model::{Document, Mutation, Outcome, Refusal, Release, Shown, Version};
-use meridian_replication::Committed;
+use meridian_model::{Document, Mutation, Refusal, Release, Shown, Version};
 use meridian_replication::failpoint::planted;
 
 use super::attempt::{Attempt, Prepared};
 use super::changes::describe_document;
 use super::checks::{Candidate, check_rollback, refuse_unaccepted};
 use super::error::and_more;
-use super::log::Log;
 use super::pins::PinCheck;
 use super::rollback_target::{unrelated_stop, with_later_resumes};
 use super::size::bounds;
@@ -102,36 +100,6 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
     }
 }
 
-/// Answers a retry. The log compares it with the first attempt, unless the leader has chosen its version.
-pub(super) async fn repeat_rollback(
-    log: &Log<'_>,
-    to: To,
-    mut first: Committed,
-) -> Result<Receipt, WriteError> {
-    let Write { at, id, options, .. } = log.write;
-    if let To::Version(version) = to {
-        first = log
-            .propose(*id, rollback_mutation(log.write, version, options.message.clone(), None), None)
-            .await?;
-    }
-    let mut effect = Effect::Released;
-    if let Outcome::Published { version, time_ms } = first.outcome {
-        let release = log.view().directory.find_release(at, version)?;
-        if release.rollback_of.is_none()
-            || release.time_ms != time_ms
-            || !release.message.starts_with(&options.message) && to == To::Previous
-        {
-            return Err(Refusal::RequestIdReused.into());
-        }
-        if matches!(to, To::Abort(_) | To::AbortUnlessMitigation(_))
-            || release.provenance.origin == Some(Origin::Abort)
-        {
-            effect = Effect::Aborted;
-        }
-    }
-    log.complete(Receipt::new(effect, 0), first)
-}
-
 fn ignore_abort(attempt: &Attempt<'_>, mitigation: &Rollout) -> Prepared {
     let mut receipt = Receipt::new(Effect::Unchanged, mitigation.newest);
     receipt.revision = attempt.revision;
@@ -167,14 +135,15 @@ async fn take_back(
     let directory = attempt.directory;
     let at = &attempt.write.at;
     let running = directory.running_rollout(at);
-    let mut pin_check = PinCheck { facts: pins.facts(origin), ..PinCheck::default() };
-    if let (Some(facts), Some(settled)) = (&mut pin_check.facts, running.and(directory.settled(at))) {
+    let mut pin_check = PinCheck::unguarded(pins.facts(origin));
+    if let Some(settled) = running.and(directory.settled(at)) {
         // No new pin can stop it, but its own pins are those of this rollout.
-        facts.seen = Some(Seen { counter: u64::MAX, rollout: running.map(|running| running.version) });
+        pin_check.facts.seen =
+            Some(Seen { counter: u64::MAX, rollout: running.map(|running| running.version) });
         let makes = (!origin.is_source()).then_some(Cause::TakenBack);
         // A source's files are not in this write, so it adopts no pin.
         let writer = pins.writer(if origin.is_source() { Origin::Abort } else { origin });
-        let mut checked = PinCheck { facts: Some(facts.clone()), ..PinCheck::default() };
+        let mut checked = PinCheck::unguarded(pin_check.facts.clone());
         let checking = async {
             pins.check_document(
                 writer,
@@ -201,7 +170,7 @@ async fn take_back(
             running.and(directory.settled(at)).ok_or_else(|| Refusal::RolloutMoved(at.to_string()))?;
         receipt.release = Some(draft_copy(attempt, settled, version));
     }
-    let facts = pins.record(pin_check, &mut receipt);
+    let facts = Some(pins.record(pin_check, &mut receipt));
     Ok(Prepared { mutation: Some(mutation), facts, receipt })
 }
 
@@ -253,7 +222,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
             let mutation = Some(rollback_mutation(attempt.write, version, options.message.clone(), None));
             return Ok(Prepared {
                 mutation,
-                facts: pin_check.facts,
+                facts: Some(pin_check.facts),
                 receipt: Receipt::new(Effect::Released, 0),
             });
         }
@@ -271,7 +240,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
     };
     let bounds = bounds(attempt.write, directory);
     bounds.check_rollback(&document)?;
-    if pin_check.facts.is_some() && !planted("pins-skip-rollback") {
+    if !planted("pins-skip-rollback") {
         let writer = Writer { undoes, ..pins.writer(Origin::Rollback) };
         pins.check_document(writer, Some(Cause::TakenBack), &document, target.version, &mut pin_check)
             .await?;
@@ -293,7 +262,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         receipt.release = Some(served.clone());
         receipt.revision = attempt.revision;
         pin_check.ruling.leave_pins();
-        let facts = pins.record(pin_check, &mut receipt);
+        let facts = Some(pins.record(pin_check, &mut receipt));
         return Ok(Prepared { mutation: None, facts, receipt });
     }
     kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
@@ -320,7 +289,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         receipt.newest_version = environment.next_version();
         receipt.release = Some(draft_copy(attempt, &target, environment.next_version()));
     }
-    let facts = pins.record(pin_check, &mut receipt);
+    let facts = Some(pins.record(pin_check, &mut receipt));
     receipt.warnings.extend(warnings);
     Ok(Prepared { mutation: Some(mutation), facts, receipt })
 }
@@ -351,7 +320,7 @@ fn served_already_as<'d>(write: &Write, directory: &'d Directory, head: Version)
     if is_settled { directory.release(at, head) } else { None }
 }
 
-fn rollback_mutation(
+pub(super) fn rollback_mutation(
     write: &Write,
     to_version: Version,
     message: String,

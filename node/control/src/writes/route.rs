@@ -79,7 +79,7 @@ pub(super) fn classify(what: &What, options: &Options) -> Kind {
     if options.mirror.is_some() {
         // A mirror changes objects only to copy their switches, or to take their launch back.
         Kind::Switch
-    } else if all(ObjectChange::is_stop) && !options.is_from_queue {
+    } else if all(ObjectChange::is_stop) {
         Kind::Stop
     } else if all(|change| *change == ObjectChange::Resume) {
         Kind::Resume
@@ -129,8 +129,6 @@ mod tests {
         ] {
             assert_eq!(classify(&objects(&changes), &Options::default()), kind, "{changes:?}");
         }
-        let from_queue = Options { is_from_queue: true, ..Options::default() };
-        assert_eq!(classify(&objects(&[Stop(None)]), &from_queue), Kind::Switch);
     }
 
     #[test]

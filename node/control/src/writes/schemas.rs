@@ -11,7 +11,7 @@ use meridian_model::bounds::{MAX_ALL_SCHEMAS_BYTES, MAX_SCHEMAS};
 use meridian_model::facts::{ChangedIds, Origin, SchemaChange};
 use meridian_model::pin::names;
 use meridian_model::{Document, Format, Mutation, Release};
-use meridian_proto::formats::{ALL_SCHEMAS_STATE_VERSION, PENDING_STATE_VERSION};
+use meridian_proto::formats::ALL_SCHEMAS_STATE_VERSION;
 use meridian_serve::objects;
 
 use super::attempt::{Attempt, Prepared};
@@ -91,9 +91,6 @@ pub(super) async fn change(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Re
     let Attempt { directory, documents, write, .. } = *attempt;
     let at = &write.at;
     directory.find_environment(at)?;
-    if directory.state_version() < PENDING_STATE_VERSION {
-        return Err(Conflict::PlansOff.into());
-    }
     let served = match &prepared.mutation {
         Some(Mutation::Publish { document, .. }) => vec![index(attempt, document).await?],
         _ => documents.served_indexes(directory).await?,
@@ -104,13 +101,11 @@ pub(super) async fn change(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Re
     let (changes, warnings) = documents.run(move || changes(asked, stored, &served, state_version)).await?;
     prepared.receipt.warnings.extend(warnings);
     prepared.receipt.changed_schemas = changes.iter().map(|change| change.id.clone()).collect();
-    prepared.facts = prepared.facts.take().or_else(|| attempt.pins().facts(Origin::Objects));
-    if let Some(facts) = &mut prepared.facts {
-        facts.schemas = changes;
-        if prepared.mutation.is_none() {
-            // The log takes them only while the checked version is the newest.
-            facts.changed.get_or_insert_with(|| ChangedIds::new(directory.head(at), &[]));
-        }
+    let facts = prepared.facts.get_or_insert_with(|| attempt.pins().facts(Origin::Objects));
+    facts.schemas = changes;
+    if prepared.mutation.is_none() {
+        // The log takes them only while the checked version is the newest.
+        facts.changed.get_or_insert_with(|| ChangedIds::new(directory.head(at), &[]));
     }
     Ok(())
 }

@@ -40,8 +40,6 @@ pub struct Writer {
     pub is_staged: bool,
     /// For a rollback, the release whose disabled flags it turns on again.
     pub undoes: Option<Version>,
-    /// The log takes stops.
-    pub has_stops: bool,
     pub pinning: Pinning,
 }
 

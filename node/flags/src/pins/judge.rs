@@ -328,9 +328,7 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     let below = below.steps();
     let stopping = with_intent(&[Intent::Stop]);
     let mut hits = writer.hits_of_objects(&fields, &below, &switched);
-    hits.retain(|hit| {
-        !(writer.has_stops && stopping.contains(&hit.pin.id) && outlasts_stop(&hit.pin, steps))
-    });
+    hits.retain(|hit| !(stopping.contains(&hit.pin.id) && outlasts_stop(&hit.pin, steps)));
     hits.extend(writer.hits_of_objects(&switches, steps, &switched));
     hits.sort_by_key(|hit| hit.number);
     let mut ruling = Ruling { hits, ..Ruling::default() };
@@ -378,7 +376,7 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     }
     ruling.guarded = guarded(writer, ruling.hits.iter().filter(|hit| hit.effect.ends_pin()));
 
-    pin_objects(writer, pins, steps, &below, named, &mut ruling);
+    pin_objects(pins, steps, &below, named, &mut ruling);
     if writer.follows_mirror()
         && let Some(Step { old, new }) = steps.last()
     {
@@ -400,7 +398,6 @@ fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a PinHit>) -> Opt
 
 /// Makes the pins of a change of objects. Kill switches come first, so that a bound leaves out other objects.
 fn pin_objects(
-    writer: &Writer,
     pins: &[Numbered],
     steps: &[Step<'_>],
     below: &[Step<'_>],
@@ -423,7 +420,7 @@ fn pin_objects(
             !is_changed
                 && own.any(|(_, pin)| pin.is_emergency >= maker.is_emergency && pin.ends_with.is_none())
         };
-        let value = (*intent == Intent::Stop && writer.has_stops).then(|| one_value(id, steps)).flatten();
+        let value = (*intent == Intent::Stop).then(|| one_value(id, steps)).flatten();
         match (intent, value) {
             (_, Some(_)) if is_pinned(|pin| pin.stop.is_some()) => {}
             (_, Some(_)) if remaining == 0 => ruling.new.left_out.push(id.clone()),

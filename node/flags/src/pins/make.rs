@@ -51,7 +51,7 @@ pub struct NewPins {
 }
 
 impl NewPins {
-    /// Pins the stop of a flag. It has no value below state version 5.
+    /// Pins the stop of a flag. Without a value, it only pins the switch.
     pub fn add_stop(&mut self, maker: &Maker, id: &Id, value: Option<&SafeValue>, steps: &[Step<'_>]) {
         // The bound of an environment's pins limits the number of stops.
         let is_stop_that_fits = value.is_some() && self.has_bytes_left();

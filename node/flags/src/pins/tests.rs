@@ -55,7 +55,6 @@ fn writer(origin: Origin, principal: &str) -> Writer {
         keeps: false,
         is_staged: false,
         undoes: None,
-        has_stops: true,
         pinning: Pinning::default(),
     }
 }

@@ -12,8 +12,7 @@ use axum::http::Response;
 use bytes::Bytes;
 use futures::StreamExt as _;
 use meridian_model::patch::Patch;
-use meridian_model::{Document, Format, KeyHash};
-use meridian_proto::reason;
+use meridian_model::{Document, KeyHash};
 use meridian_proto::relay::{
     FollowRequest, ProveRequest, ReportClientsRequest, ReportClientsResponse, SendEventsRequest,
     SendEventsResponse, agent_service_server,
@@ -23,7 +22,7 @@ use meridian_replication::reads::catalog::{Served, Subscription};
 use prost::Message;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep_until};
-use tonic::{Code, Status};
+use tonic::Status;
 
 use self::calls::{Calls, Responder};
 use super::call::AuthError;
@@ -93,7 +92,6 @@ fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<A
     Ok(AgentStream {
         excerpts: Excerpts::new(access.replica.cluster_id(), key.id(), edge::digests(&request.held)?),
         takes_patch: edge::takes_patch(caller.headers),
-        state_version: edge::state_version(caller.headers),
         takes_public_keys: request.takes_public_keys,
         takes_expired_key: request.takes_expired_key,
         change: None,
@@ -108,15 +106,6 @@ fn open(caller: &Caller<'_>, reader: Reader, request: FollowRequest) -> Result<A
         reader,
         open,
     })
-}
-
-/// The node ends the stream of an older agent, because an agent that closes its own stream leaves the count of clients.
-fn check_format(format: Format, state_version: u32) -> Result<(), Status> {
-    if format.state_version() <= state_version {
-        return Ok(());
-    }
-    let text = format!("this agent's program does not know the format {format}: upgrade the agent");
-    Err(super::status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text))
 }
 
 /// Also answers an agent without a stream, which looks for a fresh node.
@@ -195,7 +184,6 @@ struct AgentStream {
     excerpts: Excerpts,
     takes_patch: bool,
     /// The newest that the agent's program knows.
-    state_version: u32,
     takes_public_keys: bool,
     takes_expired_key: bool,
     /// The change that is being sent.
@@ -265,9 +253,6 @@ impl AgentStream {
         let key = directory.key(self.reader.holder.hash()).ok_or(AccessError::Revoked)?;
         let served = visible.served();
         let release = served.map(|served| &*served.release);
-        if let Some(release) = release {
-            check_format(release.format, self.state_version)?;
-        }
         self.agent.sent(release.map_or(0, |release| release.version));
         let reads_list = |list: &_| visible.has_id_list(list);
         let excerpt = directory.excerpt(

@@ -11,7 +11,7 @@ use axum::http::HeaderMap;
 use futures::StreamExt as _;
 use futures::stream::BoxStream;
 use meridian_model::row::RowKey;
-use meridian_model::{Digest, KeyHash, Role, wire};
+use meridian_model::{Digest, KeyHash, Role};
 use meridian_proto::relay::relay_service_server::RelayService;
 use meridian_proto::relay::{
     FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportUptakeRequest, ReportUptakeResponse,
@@ -186,10 +186,7 @@ impl EdgeStream {
             return Err(Status::permission_denied("this operator token was revoked, or it expired"));
         }
         let is_unknown = |key: &[u8]| RowKey::state_version(key) > self.state_version;
-        let has_unknown_format = self.state_version < formats::STATE
-            && message.documents.iter().cloned().map(wire::document_state_version).max()
-                > Some(self.state_version);
-        if has_unknown_format || message.rows.iter().any(|row| is_unknown(&row.key)) {
+        if message.rows.iter().any(|row| is_unknown(&row.key)) {
             let text = "the cluster uses a feature that this edge's program does not know: upgrade the edge";
             return Err(status::because(Code::FailedPrecondition, reason::UPGRADE_NEEDED, text));
         }
@@ -208,7 +205,7 @@ pub(super) fn takes_patch(headers: &HeaderMap) -> bool {
     headers.get(formats::TAKES_PATCH_METADATA).is_some_and(|value| value == "true")
 }
 
-pub(super) fn state_version(headers: &HeaderMap) -> u32 {
+fn state_version(headers: &HeaderMap) -> u32 {
     headers.get(formats::STATE_METADATA).and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(1)
 }
 

@@ -111,17 +111,12 @@ fn expired_in<'a>(directory: &'a Directory, key: &RowKey) -> Option<&'a Expired>
 
 impl Directory {
     /// Whether a tick with this time would be a jump of the clock.
-    pub fn is_jump(&self, time_ms: u64) -> bool {
+    fn is_jump(&self, time_ms: u64) -> bool {
         self.clock_ms.is_some_and(|clock_ms| clock_ms.abs_diff(time_ms) > bounds::MAX_TICK_STEP_MS)
     }
 }
 
 impl State {
-    /// The earliest expiry of a valid credential.
-    pub fn next_expiry_ms(&self) -> Option<u64> {
-        self.expiring.valid.first().map(|(at_ms, _)| *at_ms)
-    }
-
     /// The clock may go back, so that a new leader corrects a predecessor whose clock ran ahead.
     pub(super) fn tick(&mut self, time_ms: u64, changes: &mut Changes) {
         if let Some(clock_ms) = self.directory.clock_ms

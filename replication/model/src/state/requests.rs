@@ -11,11 +11,11 @@ use crate::outcome::Outcome;
 
 /// One request and its first outcome.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct Remembered {
+pub struct Remembered {
     pub(crate) id: RequestId,
     /// Distinguishes a retry from a reused id.
-    pub(crate) fingerprint: [u8; 8],
-    pub(crate) outcome: Outcome,
+    pub fingerprint: [u8; 8],
+    pub outcome: Outcome,
     /// The project in whose share the request counts. `None` before state version 4.
     pub(crate) project: Option<Name>,
 }

@@ -306,7 +306,7 @@ fn ticket_tells_what_became_of_a_queued_change() {
         let mut cluster = rolling_out(|_| facts(Origin::Publish));
         cluster.done(enqueue());
         cluster.finish_rollout();
-        assert_eq!(cluster.state.outcome(ticket(TICKET)), None);
+        assert_eq!(cluster.state.request(ticket(TICKET)), None);
         if is_removed {
             cluster.done(amend(Amendment::RemoveQueued(vec!["banner".to_owned()])));
         }
@@ -314,7 +314,7 @@ fn ticket_tells_what_became_of_a_queued_change() {
         let dropped = Outcome::Refused(Refusal::QueueDropped("ada removed it".to_owned()));
         assert_eq!(released == STALE, is_removed);
         assert_eq!(
-            cluster.state.outcome(ticket(TICKET)),
+            cluster.state.request(ticket(TICKET)).map(|first| &first.outcome),
             Some(if is_removed { &dropped } else { &released })
         );
     }

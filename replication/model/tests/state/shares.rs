@@ -209,7 +209,7 @@ fn flood_of_requests_forgets_its_own() {
     cluster.apply_as(1_002, publish("2", None));
     cluster.copy(&RowKey::Request(8), (9..=MAX_REMEMBERED_REQUESTS as u64).map(RowKey::Request));
     cluster.passes(publish("3", None));
-    let knows = |request: u128| cluster.state.outcome(RequestId(request.to_be_bytes())).is_some();
+    let knows = |request: u128| cluster.state.request(RequestId(request.to_be_bytes())).is_some();
     assert_eq!([1, 1_000, 1_001].map(knows), [true, true, false]);
 }
 

@@ -144,9 +144,7 @@ pub(in crate::admin) async fn use_rollout_policy(
     let change = caller.change(&request.request_id)?;
     let environment = lookup::environment_name(&request.project, &request.environment)?;
     let name = lookup::name("policy", &request.policy)?;
-    // `default` forgets the choice. An older state has none to forget, and is not raised for that.
-    let forgets =
-        name.as_str() == DEFAULT_POLICY && caller.handle().catalog().view().directory.state_version() >= 3;
+    let forgets = name.as_str() == DEFAULT_POLICY;
     change
         .commit(Mutation::UseRolloutPolicy { environment, policy: (!forgets).then(|| name.clone()) })
         .await?;

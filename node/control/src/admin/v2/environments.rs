@@ -12,7 +12,6 @@ use meridian_proto::admin_v2 as pb;
 use meridian_proto::admin_v2::{
     AmendRequest, AmendResponse, ListEnvironmentsRequest, ListEnvironmentsResponse, Selection, amend_request,
 };
-use meridian_proto::formats::{PENDING_STATE_VERSION, PINS_STATE_VERSION};
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
@@ -20,7 +19,6 @@ use super::{mirrors, queue, wire, write};
 use crate::admin::caller::Caller;
 use crate::admin::change;
 use crate::status;
-use crate::writes::{Conflict, WriteError};
 
 /// Several round trips to the leader, and half of a client's attempt.
 pub(super) const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
@@ -72,7 +70,7 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
         _ => change::text("reason", request.reason)?,
     };
     // Behind this barrier, the view has every earlier change.
-    let (decided, mut revision) = caller.outcome(change.id).await?;
+    let (decided, _) = caller.outcome(change.id).await?;
     let amendment = match request.amendment {
         // The change that a retry approves may have left the queue.
         Some(Given::Approve(number)) if decided.is_some() => Amendment::Pending(PendingChange::Approve {
@@ -107,26 +105,12 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
             return Err(Status::invalid_argument(text));
         }
     };
-    let directory = caller.view()?.directory.clone();
-    if matches!(amendment, Amendment::Pending(_)) && directory.state_version() < PENDING_STATE_VERSION {
-        return Err(WriteError::from(Conflict::PlansOff).into());
-    }
     let adds_mirror = matches!(amendment, Amendment::Mirror(MirrorChange::Add(_)));
     if matches!(amendment, Amendment::Mirror(_)) && !adds_mirror && decided.is_none() {
-        mirrors::must_exist(&directory, &at)?;
+        mirrors::must_exist(&caller.view()?.directory, &at)?;
     }
-    let is_setting = adds_mirror
-        || matches!(amendment, Amendment::SetLargeDocuments(true) | Amendment::SetKeptReleases(_));
-    let mutation = Mutation::Amend { environment: at.clone(), amendment, reason };
-    // Below version 4 there is nothing to remove or resume. The leader refuses here, because a proposal would
-    // raise the state version, which prevents a downgrade.
-    let is_below = directory.state_version() < PINS_STATE_VERSION;
-    if is_below && let Some(refusal) = directory.refusal_of(mutation.clone()) {
-        return Err(status::refusal(&refusal));
-    }
-    if !is_below || is_setting {
-        revision = change.commit(mutation).await?.revision;
-    }
+    let revision =
+        change.commit(Mutation::Amend { environment: at.clone(), amendment, reason }).await?.revision;
     let mut response = AmendResponse::default();
     response.environment = Some(with_details(&caller.view()?.directory, &at));
     response.revision = revision;

@@ -38,11 +38,6 @@ pub(super) async fn set_issuer(
     let name = lookup::name("issuer", &asked.name)?;
     let mut response = SetIssuerResponse::default();
     if request.remove {
-        // A refusal by the log would raise the state version in vain.
-        caller.check_leader()?;
-        if caller.view()?.directory.state_version() < 4 {
-            issuer_url(caller, &name).await?;
-        }
         change.commit(Mutation::SetIssuer { name, issuer: None }).await?;
         return Ok(response);
     }
@@ -75,7 +70,6 @@ pub(super) async fn set_issuer_rule(
     let url = issuer_url(caller, &issuer).await?;
     if let Some(rule) = &rule {
         rules::check_breadth(&url, &rule.conditions).map_err(Status::invalid_argument)?;
-        crate::admin::operators::must_know_right(caller, rule.grant.narrowing.approvals)?;
     }
     change.commit(Mutation::SetIssuerRule { issuer, name, rule }).await?;
     Ok(SetIssuerRuleResponse::default())

@@ -176,7 +176,6 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         describes: given.with_descriptions,
         allow_new_environment: given.allow_new_environment,
         is_automatic: given.automatic,
-        is_from_queue: false,
         is_approved: false,
         schemas: given.schemas.into_iter().map(|it| SchemaChange { id: it.flag, text: it.text }).collect(),
         timing: given.timing.filter(|it| *it != pb::Timing::default()).map(queue::timing).transpose()?,

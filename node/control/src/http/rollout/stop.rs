@@ -5,9 +5,8 @@ use std::time::Duration;
 
 use meridian_api::views;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
-use meridian_proto::admin_v2::options::Pace;
 use meridian_proto::admin_v2::write_request::What;
-use meridian_proto::admin_v2::{Edit, HistoryRequest, Objects, WhenBusy, WriteRequest};
+use meridian_proto::admin_v2::{Edit, HistoryRequest, Objects, WriteRequest};
 use serde_json::{Value, json};
 use tonic::{Code, Status};
 
@@ -56,12 +55,6 @@ async fn send(session: &Session, flag: Flag, alert: Alert) -> Result<Value, Stat
     let options = asked.options.get_or_insert_default();
     options.reason = alert.reason;
     options.automatic = true;
-    // A leader of 0.6.0 stages a stop without `now`, which it refuses to such a token. A newer one ignores both options.
-    if session.caller.operator.is_policy_only() {
-        options.set_when_busy(WhenBusy::Queue);
-    } else {
-        options.pace = Some(Pace::Now(true));
-    }
     let written = session.write(asked.clone()).await?;
     Ok(json!(views::ChangedObjects::new(&asked, written)))
 }

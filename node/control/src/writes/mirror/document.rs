@@ -186,7 +186,7 @@ async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared,
     let mut pin_check = PinCheck::new(pins.facts(Origin::Mirror), directory, at);
     pins.check_publish(document, &mut pin_check).await?;
     pins.refuse_pinned(&pin_check)?;
-    let changed = pin_check.facts.as_ref().and_then(|facts| facts.changed.as_ref());
+    let changed = pin_check.facts.changed.as_ref();
     // After a restore, clients may hold lost versions, which only a new version replaces.
     if changed.is_none_or(|changed| changed.total > 0) || directory.find_environment(at)?.is_cut() {
         return Ok(Compared::Differs(pin_check.kept.unwrap_or_else(|| document.clone())));
@@ -196,7 +196,7 @@ async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared,
         pin_check.ruling.leave_pins();
     }
     let mut prepared = Prepared::nothing(directory, at);
-    prepared.facts = pins.record(pin_check, &mut prepared.receipt);
+    prepared.facts = Some(pins.record(pin_check, &mut prepared.receipt));
     Ok(Compared::Same(Box::new(prepared)))
 }
 
@@ -266,10 +266,9 @@ fn switch_off_under_stops(attempt: &Attempt<'_>, sent: &Index, prepared: &mut Pr
     let settled = attempt.directory.running_rollout(at).and(Some(Published::Off));
     for (id, published) in pins.published_at(attempt.directory.head(at)) {
         if published == Published::On && sent.get(&id).is_some_and(|object| object.enabled == Some(false)) {
-            prepared.facts = prepared.facts.take().or_else(|| pins.facts(Origin::Mirror));
             let off = Publication { flag: flag_hash(&id), settled, newest: Published::Off };
             // Of two publications of one flag, the later one counts.
-            prepared.facts.iter_mut().for_each(|facts| facts.publications.push(off));
+            prepared.facts.get_or_insert_with(|| pins.facts(Origin::Mirror)).publications.push(off);
         }
     }
 }

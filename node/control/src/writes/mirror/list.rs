@@ -21,7 +21,7 @@ pub(super) async fn prepare_mirrored_list(
     let list = IdListRef { environment: at.clone(), name: name.clone() };
     let held = HeldIds::of(&attempt.pins().all(), &id, Origin::Mirror);
     let mut prepared =
-        Prepared { facts: attempt.pins().facts(Origin::Mirror), ..Prepared::nothing(directory, at) };
+        Prepared { facts: Some(attempt.pins().facts(Origin::Mirror)), ..Prepared::nothing(directory, at) };
     match change {
         ListChange::Delete => {
             let served = attempt.documents.served_indexes(directory).await?;

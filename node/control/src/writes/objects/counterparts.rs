@@ -28,7 +28,6 @@ pub(super) async fn in_each_version(
     if !changes.iter().any(|named| follows_flag(&named.change)) {
         return Ok(changes);
     }
-    let is_from_queue = attempt.write.options.is_from_queue;
     let pins = attempt.pins().all();
     let expand = move || {
         let mut all = Vec::new();
@@ -40,15 +39,14 @@ pub(super) async fn in_each_version(
             {
                 ids.push(stop.id.clone());
             }
-            // An abort may remove one flag of a queued stop, which must still stop the others.
-            if ids.is_empty() && !(is_from_queue && change.is_stop()) {
+            if ids.is_empty() {
                 all.push(named.clone());
             }
-            // Two operators may have queued the same stop.
+            // Two names may mean the same flag.
             ids.retain(|id| seen.insert(id.clone(), change) != Some(change));
             all.extend(ids.iter().map(|id| NamedChange { name: id.to_string(), change: change.clone() }));
         }
-        if all.is_empty() { changes } else { all }
+        all
     };
     offload(expand).await.map_err(|_| WriteError::Interrupted)
 }

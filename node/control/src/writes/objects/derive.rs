@@ -41,8 +41,6 @@ pub(in crate::writes) struct Bases<'a> {
     pub(super) is_queued: bool,
     /// The version in which the named objects must be as in the newest.
     pub(super) compared: Option<Version>,
-    /// For a retry, what the first attempt made of `newest` and of `settled`. A resume needs them, because its pin is gone.
-    pub(super) made: [Option<&'a Arc<Release>>; 2],
     /// For a reconciliation, the document that clients have kept.
     pub(super) lost: Option<&'a Arc<Index>>,
 }
@@ -64,16 +62,13 @@ pub(super) async fn derive(
     changes: &[NamedChange],
     format: Option<Format>,
     bases: Bases<'_>,
-    pins: Vec<Numbered>,
 ) -> Result<Derived, WriteError> {
     let Attempt { directory, documents, .. } = *attempt;
     let at = &attempt.write.at;
     let writer = attempt.pins().writer(Origin::Objects);
-    if !writer.has_stops && changes.iter().any(|named| matches!(named.change, ObjectChange::Stop(Some(_)))) {
-        return Err(Conflict::StopValueOff(at.clone()).into());
-    }
+    let pins = attempt.pins().all();
     // A mirror copies its source's switch, and chooses no value.
-    let forces = writer.has_stops && attempt.write.options.mirror.is_none();
+    let forces = attempt.write.options.mirror.is_none();
     // A reconciliation copies a switch too.
     let disables = forces && bases.lost.is_none();
     let rules = StopRules::of(attempt);
@@ -107,13 +102,8 @@ pub(super) async fn derive(
         old.extend(documents.base_index(Some(&release)).await?.map(|index| (version, index)));
     }
     let resumes = Resumes::of(attempt, &changes, &pins).await?;
-    let is_resume = changes.iter().any(|named| named.change == ObjectChange::Resume);
-    let made = if is_resume { bases.made } else { [None; 2] };
-    let made_of_newest = documents.base_index(made[0]).await?;
-    let made_of_settled = documents.base_index(made[1]).await?;
     let [newest_version, settled_version] =
         [bases.newest, bases.settled].map(|it| it.map_or(0, |it| it.version));
-    let has_resumes = attempt.pins().has_resumes();
     let is_queued = bases.is_queued;
     let has_two_groups =
         !is_queued && directory.running_rollout(at).is_some_and(|running| !running.is_last_stage());
@@ -173,13 +163,6 @@ pub(super) async fn derive(
             let served: Vec<_> = settled.iter().chain([&newest]).map(Arc::as_ref).collect();
             rules.choose_values(&mut changes, &asked, &served, lost.as_deref(), &pins)?;
             for ((id, _), asked) in changes.iter().zip(&asked) {
-                if asked.intent() == Intent::Stop
-                    && !has_resumes
-                    && served.iter().any(|it| it.owner(id).is_some())
-                {
-                    let way = "switch it off with `meridian flag disable`";
-                    return Err(Conflict::ResumeOff { what: "stopping a nested flag", way }.into());
-                }
                 if asked.intent().lifts() || asked.intent() == Intent::Stop && forces {
                     staying.retain(|(_, pin)| pin.id != *id);
                 }
@@ -230,16 +213,16 @@ pub(super) async fn derive(
             // The running rollout has ended the other stops in its own document.
             let lasting: Vec<_> =
                 staying.iter().filter(|(_, pin)| pin.ends_with.is_none()).cloned().collect();
-            let newest =
-                edit(&newest, newest_version, &newest_name, &lasting, &|id| match &made_of_newest {
-                    Some(made) => Change::AsIn(made.clone()),
-                    None => resumes.change(id, newest_version, &newest),
-                })?;
+            let newest = edit(&newest, newest_version, &newest_name, &lasting, &|id| {
+                resumes.change(id, newest_version, &newest)
+            })?;
             let edit_settled = |settled: &Arc<Index>, waiting: &[Id]| {
-                edit(settled, settled_version, &settled_name, &staying, &|id| match &made_of_settled {
-                    Some(made) => Change::AsIn(made.clone()),
-                    None if waiting.contains(id) => Change::Resume(Resumption::NONE),
-                    None => resumes.change(id, settled_version, settled),
+                edit(settled, settled_version, &settled_name, &staying, &|id| {
+                    if waiting.contains(id) {
+                        Change::Resume(Resumption::NONE)
+                    } else {
+                        resumes.change(id, settled_version, settled)
+                    }
                 })
             };
             let mut settled = settled.as_ref().map(|settled| edit_settled(settled, &[])).transpose()?;
@@ -248,10 +231,6 @@ pub(super) async fn derive(
             if let Some(settled) = &mut settled
                 && !waiting.is_empty()
             {
-                if !has_resumes {
-                    let what = "a resume of a flag that the running rollout changes";
-                    return Err(Conflict::ResumeOff { what, way: "resume it after the rollout" }.into());
-                }
                 *settled = edit_settled(&settled.old, &waiting)?;
             }
             // The log knows the other flags, unless a second release comes in between.
@@ -266,11 +245,11 @@ pub(super) async fn derive(
                     newest: *published,
                 })
                 .collect();
-            let mut draft = Draft::new(newest, settled, &changes);
+            let ids: Vec<_> = changes.iter().map(|(id, _)| id.clone()).collect();
+            let mut draft = Draft::new(newest, settled, &ids);
             draft.explain(is_dry_run, has_two_groups);
             keys.review(&mut draft);
             rules.must_take_effect(&draft, &changes, &asked)?;
-            let ids = changes.into_iter().map(|(id, _)| id).collect();
             let uncorrected = resumes.uncorrected(&draft.newest.new);
             Ok(Derived { draft, ids, changes: asked, waiting, uncorrected, publications })
         })

@@ -21,15 +21,11 @@ pub(super) async fn object_facts(
     attempt: &Attempt<'_>,
     derived: &Derived,
     receipt: &mut Receipt,
-) -> Result<Option<Facts>, WriteError> {
+) -> Result<Facts, WriteError> {
     let pins = attempt.pins();
     let Derived { draft, ids, changes, .. } = derived;
     let origin = if attempt.queued.is_empty() { Origin::Objects } else { Origin::Queue };
-    let Some(mut facts) = pins.facts(origin) else {
-        receipt.warnings.extend(resumes::warnings(attempt, derived));
-        describe_stops(attempt, derived, None, receipt);
-        return Ok(None);
-    };
+    let mut facts = pins.facts(origin);
     let changed = draft.positions.iter().filter_map(|position| {
         let id = &ids[*position];
         let edited = draft.documents().filter(|edited| edited.old.differs(&edited.new, id)).last()?;
@@ -89,28 +85,19 @@ pub(super) async fn object_facts(
         ruling.new = NewPins::default();
     }
     must_be_pinned(attempt, derived, &ruling.new.left_out)?;
-    let pin_check = PinCheck { facts: Some(facts), ruling, ..PinCheck::default() };
+    let pin_check = PinCheck { ruling, ..PinCheck::unguarded(facts) };
     pins.refuse_pinned(&pin_check)?;
     pins.refuse_guarded(&pin_check)?;
     let mut facts = pins.record(pin_check, receipt);
-    if let Some(facts) = &mut facts {
-        counterparts::hand_over(attempt, &draft.newest.new, facts);
-    }
-    if let Some(facts) = &mut facts
-        && pins.has_resumes()
-    {
-        let waiting =
-            attempt.directory.pins(&attempt.write.at).filter(|(_, pin)| derived.waiting.contains(&pin.id));
-        facts.leaving_pins =
-            waiting.filter(|(_, pin)| pin.stop.is_some()).map(|(number, _)| number).collect();
-        facts.ended_pins.retain(|number| !facts.leaving_pins.contains(number));
-        facts.publications.clone_from(&derived.publications);
-    }
+    counterparts::hand_over(attempt, &draft.newest.new, &mut facts);
+    let waiting =
+        attempt.directory.pins(&attempt.write.at).filter(|(_, pin)| derived.waiting.contains(&pin.id));
+    facts.leaving_pins = waiting.filter(|(_, pin)| pin.stop.is_some()).map(|(number, _)| number).collect();
+    facts.ended_pins.retain(|number| !facts.leaving_pins.contains(number));
+    facts.publications.clone_from(&derived.publications);
     receipt.warnings.splice(..0, resumes::warnings(attempt, derived));
-    describe_stops(attempt, derived, facts.as_ref(), receipt);
-    if let Some(facts) = &facts {
-        describe_actions(attempt, draft, facts, receipt).await?;
-    }
+    describe_stops(attempt, derived, &facts.new_pins, receipt);
+    describe_actions(attempt, draft, &facts, receipt).await?;
     Ok(facts)
 }
 

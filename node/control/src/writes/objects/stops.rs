@@ -9,13 +9,11 @@ use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Connection, Id, Index, SafeValue};
 use meridian_flags::pins::stop_of;
 use meridian_flags::stop_values::{Choice, choose, doubt};
-use meridian_flags::stops::{Stop, is_running_experiment};
+use meridian_flags::stops::is_running_experiment;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
-use meridian_model::facts::Facts;
-use meridian_model::pin::Numbered;
+use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange};
 use meridian_model::{EnvironmentRef, Shown};
-use meridian_proto::formats::STOPS_STATE_VERSION;
 
 use super::Derived;
 use crate::writes::attempt::Attempt;
@@ -30,9 +28,8 @@ pub(super) const MAX_WARNINGS: usize = 100;
 /// What the rule means for one write.
 pub(super) struct StopRules {
     at: EnvironmentRef,
-    source: Source,
-    /// The log takes stops with a value.
-    has_stops: bool,
+    /// A mirror copies its source's switch, and chooses no value.
+    is_mirror: bool,
     is_rolling_out: bool,
     is_automatic: bool,
     /// The author, if it may not name a value that could be a launch.
@@ -41,34 +38,12 @@ pub(super) struct StopRules {
     needs_approval: bool,
 }
 
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Source {
-    Operator,
-    /// It copies its source's switch, and chooses no value.
-    Mirror,
-    /// A leader of 0.6.0 has accepted the stop, and has told its operator the value.
-    Queue,
-}
-
-impl Source {
-    fn of(options: &Options) -> Self {
-        if options.mirror.is_some() {
-            Self::Mirror
-        } else if options.is_from_queue {
-            Self::Queue
-        } else {
-            Self::Operator
-        }
-    }
-}
-
 impl StopRules {
     pub(super) fn of(attempt: &Attempt<'_>) -> Self {
         let at = &attempt.write.at;
         Self {
             at: at.clone(),
-            source: Source::of(&attempt.write.options),
-            has_stops: attempt.directory.state_version() >= STOPS_STATE_VERSION,
+            is_mirror: attempt.write.options.mirror.is_some(),
             is_rolling_out: attempt.directory.running_rollout(at).is_some(),
             is_automatic: attempt.write.options.is_automatic,
             limited: (!may_name_any_value(attempt)).then(|| attempt.sender.author.clone()),
@@ -87,7 +62,7 @@ impl StopRules {
         lost: Option<&Index>,
         pins: &[Numbered],
     ) -> Result<(), WriteError> {
-        if self.source == Source::Mirror {
+        if self.is_mirror {
             return Ok(());
         }
         let refused = |error| WriteError::Object { error, document: String::new() };
@@ -100,7 +75,7 @@ impl StopRules {
             let named =
                 if self.is_automatic && stop_of(pins, id).is_some() { None } else { named.as_deref() };
             let stop = match choose(id, named, documents, pins).map_err(refused)? {
-                Choice::Known(stop) => Some(stop),
+                Choice::Known(stop) => stop,
                 Choice::Named(_) if self.needs_approval => {
                     return Err(Conflict::NeedsApproval { at: self.at.clone(), kind: Kind::Stop }.into());
                 }
@@ -114,10 +89,7 @@ impl StopRules {
                         );
                         operator.must_override(&what).map_err(WriteError::NotAllowed)?;
                     }
-                    Some(stop)
-                }
-                Choice::Unknown(_) if self.source == Source::Queue => {
-                    served.iter().find_map(|document| Stop::new(document, id, None).ok()?)
+                    stop
                 }
                 Choice::Unknown(doubt) => {
                     doubts.push((id.clone(), doubt));
@@ -125,11 +97,7 @@ impl StopRules {
                 }
             };
             others.push(id.clone());
-            if let Some(stop) = stop
-                && self.has_stops
-            {
-                *change = Change::Force(Arc::new(stop));
-            }
+            *change = Change::Force(Arc::new(stop));
         }
         if doubts.is_empty() {
             Ok(())
@@ -145,7 +113,7 @@ impl StopRules {
         changes: &[(Id, Change)],
         asked: &[ObjectChange],
     ) -> Result<(), Conflict> {
-        if self.source != Source::Operator {
+        if self.is_mirror {
             return Ok(());
         }
         for ((id, change), asked) in changes.iter().zip(asked) {
@@ -190,7 +158,7 @@ pub(super) fn may_name_any_value(attempt: &Attempt<'_>) -> bool {
 /// For a write that would be staged or queued, because it does more than stop flags.
 pub(super) fn refuse_delay(attempt: &Attempt<'_>, changes: &[NamedChange]) -> Result<(), Conflict> {
     match changes.iter().find(|named| is_stop(&named.change)) {
-        Some(stop) if Source::of(&attempt.write.options) == Source::Operator => {
+        Some(stop) if attempt.write.options.mirror.is_none() => {
             Err(Conflict::StopAmongChanges { at: attempt.write.at.clone(), name: stop.name.clone() })
         }
         _ => Ok(()),
@@ -207,7 +175,7 @@ pub(super) fn must_be_pinned(
     let pins = attempt.pins().all();
     let mut stops = derived.ids.iter().zip(&derived.changes).filter(|(_, change)| is_stop(change));
     let is_unpinned = stops.any(|(id, _)| left_out.contains(id) && stop_of(&pins, id).is_none());
-    if is_unpinned && Source::of(&attempt.write.options) == Source::Operator {
+    if is_unpinned && attempt.write.options.mirror.is_none() {
         return Err(Conflict::TooManyStops(attempt.write.at.clone()));
     }
     Ok(())
@@ -217,12 +185,11 @@ pub(super) fn must_be_pinned(
 pub(super) fn describe_stops(
     attempt: &Attempt<'_>,
     Derived { draft, ids, changes, .. }: &Derived,
-    facts: Option<&Facts>,
+    new_pins: &[Pin],
     receipt: &mut Receipt,
 ) {
     let directory = attempt.directory;
     let at = &attempt.write.at;
-    let is_upgraded = directory.state_version() >= STOPS_STATE_VERSION;
     let stopped = ids.iter().zip(changes).filter(|(_, change)| change.intent() == Intent::Stop);
     let stopped = if attempt.write.options.mirror.is_none() { stopped.collect() } else { Vec::new() };
     let serves_settled = directory.running_rollout(at).is_some_and(|it| !it.is_last_stage());
@@ -230,8 +197,7 @@ pub(super) fn describe_stops(
     let served = settled.into_iter().chain([&draft.newest]).map(|it| &it.new);
     let mut warnings = Vec::new();
     for (id, _) in &stopped {
-        let new = facts.iter().flat_map(|facts| &facts.new_pins);
-        let mut pins = new.chain(directory.pins(at).map(|(_, pin)| &**pin));
+        let mut pins = new_pins.iter().chain(directory.pins(at).map(|(_, pin)| &**pin));
         let pin = pins.find(|pin| pin.id == **id && pin.stop.is_some());
         receipt.stops.extend(pin.cloned());
 
@@ -243,16 +209,6 @@ pub(super) fn describe_stops(
                 other.format()
             );
             warnings.push(warning(rule::STOP_UNFORCED, text));
-        }
-        let is_forced = |index: &Index| {
-            index.get(id).is_none_or(|object| {
-                SafeValue::of(index, id).is_some() && (object.is_stopped || pin.is_some())
-            })
-        };
-        if !is_upgraded && !draft.documents().all(|edited| is_forced(&edited.new)) {
-            let text = "NOT STOPPED: it is switched off, but the leader cannot give all users a safe value: run `meridian \
-                        upgrade finish`, and stop it again";
-            warnings.push(warning(rule::STOP_UNFORCED, text.to_owned()));
         }
         let ends_groups =
             |it: &Edited| is_running_experiment(&it.old, id) && !is_running_experiment(&it.new, id);
@@ -271,16 +227,10 @@ pub(super) fn describe_stops(
         }
     }
     warnings.truncate(MAX_WARNINGS);
-    let mut warn = |rule, text: String| warnings.push(Finding::warning(rule, text));
-    if !stopped.is_empty() && !is_upgraded {
-        let text = "a later write can undo this kill switch, because the cluster is below state version 5: run `meridian \
-                        upgrade finish`, and stop it again";
-        warn(rule::STOP_UNGUARDED, text.to_owned());
-    }
     if !stopped.is_empty() && draft.newest.document.size_bytes > MAX_DOCUMENT_BYTES as u64 {
         let text =
             "SDKs on gRPC that keep the limit of 4 MiB miss this kill switch, because the document is larger";
-        warn(rule::STOP_TOO_LARGE, text.to_owned());
+        warnings.push(Finding::warning(rule::STOP_TOO_LARGE, text.to_owned()));
     }
     receipt.warnings.splice(..0, warnings);
 }

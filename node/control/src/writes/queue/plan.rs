@@ -12,13 +12,12 @@ use meridian_model::facts::Origin;
 use meridian_model::pin::Pinned;
 use meridian_model::queue::ObjectChange;
 use meridian_model::queue::plan::{Approval, MAX_AHEAD_MS, Plan, Start, Step};
-use meridian_proto::formats::PENDING_STATE_VERSION;
 use meridian_proto::text::utc;
 
 use crate::writes::attempt::Attempt;
 use crate::writes::objects::{Derived, resolve};
 use crate::writes::request::Timing;
-use crate::writes::{Conflict, NamedChange, Pace, WriteError, approvals};
+use crate::writes::{NamedChange, Pace, WriteError, approvals};
 
 pub(super) async fn plan(attempt: &Attempt<'_>, derived: &Derived) -> Result<Plan, WriteError> {
     let options = &attempt.write.options;
@@ -72,9 +71,6 @@ pub(crate) fn after_each(
 }
 
 fn check_times(attempt: &Attempt<'_>, times: impl Iterator<Item = u64>) -> Result<(), WriteError> {
-    if attempt.directory.state_version() < PENDING_STATE_VERSION {
-        return Err(Conflict::PlansOff.into());
-    }
     let mut earliest_ms = attempt.now_ms;
     for time_ms in times {
         if time_ms <= earliest_ms || time_ms > attempt.now_ms + MAX_AHEAD_MS {

@@ -68,7 +68,7 @@ pub enum Command {
     Context(contexts::ContextCommand),
 
     /// Show and set the request quotas of projects and SDK keys
-    #[command(subcommand, visible_alias = "quota")]
+    #[command(subcommand, alias = "quota")]
     Limit(quota::QuotaCommand),
 
     /// Publish a document as the next version of an environment
@@ -149,7 +149,7 @@ pub enum Command {
     Rollout(rollout::RolloutCommand),
 
     /// List, create, edit, ramp and stop individual flags and segments
-    #[command(subcommand, name = "flag", visible_alias = "object")]
+    #[command(subcommand, name = "flag", alias = "object")]
     Object(objects::ObjectCommand),
 
     /// Create segments, which are named groups of users that several flags share

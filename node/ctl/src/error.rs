@@ -226,10 +226,10 @@ impl CommandError {
                         (Kind::VersionConflict, String::new())
                     }
                     reason::OBJECT_CONFLICT => {
-                        (Kind::VersionConflict, "get the objects again with `meridian object get PROJECT/ENV ID`, and redo the edit".to_owned())
+                        (Kind::VersionConflict, "get the objects again with `meridian flag get PROJECT/ENV ID`, and redo the edit".to_owned())
                     }
                     reason::OBJECT_REFERENCED => {
-                        let hint = "delete them together, or change the others first; `meridian object refs PROJECT/ENV ID` lists all";
+                        let hint = "delete them together, or change the others first; `meridian flag refs PROJECT/ENV ID` lists all";
                         (Kind::Failed, hint.to_owned())
                     }
                     reason::MASS_REMOVAL => (Kind::DocumentRefused, "`--accept removed` accepts it".to_owned()),

@@ -182,7 +182,7 @@ pub(crate) enum Conflict {
     TooManyFlags,
     #[error(
         "{at} is left as it is, because the file was saved while {} was stopped, and would turn that stop into the flag's \
-         definition: replace the flag with what `meridian object get {at} {}` prints",
+         definition: replace the flag with what `meridian flag get {at} {}` prints",
         Shown(.id),
         as_argument(.id)
     )]

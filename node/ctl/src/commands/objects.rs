@@ -1,4 +1,4 @@
-//! `meridian object`, also called `meridian flag`.
+//! `meridian flag`.
 
 mod adjust;
 mod change;
@@ -36,10 +36,10 @@ pub enum ObjectCommand {
     #[command(after_help = examples!("meridian flag list shop/live --search 'new flow' --recent", "meridian flag list shop/live --off"))]
     List(list::List),
     /// Print the JSON of flags, as a file that you can edit and pass to `set`
-    #[command(after_help = examples!("meridian object get shop/live checkout > checkout.json"))]
+    #[command(after_help = examples!("meridian flag get shop/live checkout > checkout.json"))]
     Get(questions::Get),
     /// Show which flags use a flag or segment, and what it uses itself
-    #[command(after_help = examples!("meridian object refs shop/live segment:staff --indirect", "meridian object refs shop/live target/web"))]
+    #[command(after_help = examples!("meridian flag refs shop/live segment:staff --indirect", "meridian flag refs shop/live target/web"))]
     Refs(questions::Refs),
     /// List the versions that changed a flag, newest first
     #[command(after_help = examples!("meridian flag history shop/live checkout"))]
@@ -121,8 +121,8 @@ pub enum ObjectCommand {
     /// The file is a JSON object that maps ids to definitions, where null deletes a flag. If the file has a "version",
     /// the command exits with 4 when someone has changed one of its flags since that version.
     #[command(after_help = examples!(
-        "meridian object set shop/live checkout.json",
-        r#"echo '{"config/limits": {"defaultValue": {"mb": 30}}}' | meridian object set shop/live - --merge"#
+        "meridian flag set shop/live checkout.json",
+        r#"echo '{"config/limits": {"defaultValue": {"mb": 30}}}' | meridian flag set shop/live - --merge"#
     ))]
     Set {
         /// The environment
@@ -192,7 +192,7 @@ pub enum ObjectCommand {
     #[command(after_help = examples!("meridian flag delete shop/live old_banner --dry-run"))]
     Delete(Named),
     /// Restore flags as they were in an earlier version, without touching other flags
-    #[command(after_help = examples!("meridian object rollback shop/live checkout --to 41"))]
+    #[command(after_help = examples!("meridian flag rollback shop/live checkout --to 41"))]
     Rollback {
         #[command(flatten)]
         named: Named,

@@ -1,4 +1,4 @@
-//! `meridian limit`, also named `meridian quota`: the request rates of projects and SDK keys.
+//! `meridian limit`: the request rates of projects and SDK keys.
 
 mod traffic;
 

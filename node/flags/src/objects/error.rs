@@ -23,8 +23,8 @@ pub enum ObjectError {
     #[error("several objects have this name: use one of {}", list(.0))]
     Ambiguous(Vec<Id>),
     #[error(
-        "{} has no switch: change it with `meridian object set`. In an emergency, write {{\"{}\": VALUE}} into a file, and \
-         run `meridian object set PROJECT/ENV FILE --now --reason TEXT`",
+        "{} has no switch: change it with `meridian flag set`. In an emergency, write {{\"{}\": VALUE}} into a file, and \
+         run `meridian flag set PROJECT/ENV FILE --now --reason TEXT`",
         Shown(.0),
         Shown(.0)
     )]
@@ -32,7 +32,7 @@ pub enum ObjectError {
     /// `patch` is a merge patch of that value.
     #[error(
         "{} {problem}. In an emergency, write {patch} into a file, and run \
-         `meridian object set PROJECT/ENV FILE --merge --now --reason TEXT`",
+         `meridian flag set PROJECT/ENV FILE --merge --now --reason TEXT`",
         Shown(.path)
     )]
     NestedValue { path: String, problem: String, patch: String },

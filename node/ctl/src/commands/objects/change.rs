@@ -238,7 +238,7 @@ pub(super) fn with_hint(
     let hint: &str = match reason.as_str() {
         reason::ROLLOUT_RUNNING if is_now => &format!(
             "use `meridian flag stop {at} FLAG` or \
-             `meridian object set {at} FILE --merge --now --reason TEXT`"
+             `meridian flag set {at} FILE --merge --now --reason TEXT`"
         ),
         reason::ROLLOUT_RUNNING => {
             // The message offers --replace, which these commands lack.
@@ -253,14 +253,14 @@ pub(super) fn with_hint(
         // The message names the ways out.
         reason::OBJECT_CONFLICT if advice.offers(Remedy::Again) => "",
         reason::OBJECT_CONFLICT if may_queue => &format!(
-            "`meridian queue list {at}` shows the queued changes, and `meridian object get {at} ID` the newest objects"
+            "`meridian queue list {at}` shows the queued changes, and `meridian flag get {at} ID` the newest objects"
         ),
         reason::VERSION_CONFLICT => {
             "whole publishes kept overtaking this change: repeat the command without --request-id"
         }
         reason::INVALID_DOCUMENT => "correct the objects; --dry-run checks them without publishing",
         reason::NOTHING_PUBLISHED => {
-            "add `--format FORMAT` to `meridian flag create` or `meridian object set`, or use `meridian publish`"
+            "add `--format FORMAT` to `meridian flag create` or `meridian flag set`, or use `meridian publish`"
         }
         _ => return error.into(),
     };

@@ -1,4 +1,4 @@
-//! The file that `object get` writes and `object set` reads:
+//! The file that `flag get` writes and `flag set` reads:
 //! `{"version": 42, "version_of": "shop/live", "gate/checkout": {…}}`. The objects stay text, so that no number is rounded.
 
 use std::fmt;
@@ -51,7 +51,7 @@ pub(super) fn read(path: &str, change: fn(Bytes) -> Change) -> Result<File, Comm
     })?;
     let mut reader = serde_json::Deserializer::from_str(&text);
     let request = reader.deserialize_map(Changes(change)).and_then(|request| reader.end().map(|()| request));
-    let form = r#"write {"TYPE/NAME": {…}}, as `meridian object get` prints it without --output json"#;
+    let form = r#"write {"TYPE/NAME": {…}}, as `meridian flag get` prints it without --output json"#;
     let request = request.map_err(|error| match Cause::of(&text, &error) {
         Some(Cause { problem, hint }) => refused(&problem, hint),
         None => refused(&format!("is not a file of objects: {error}"), form),

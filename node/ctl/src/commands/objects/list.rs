@@ -1,4 +1,4 @@
-//! `meridian object list`.
+//! `meridian flag list`.
 
 use std::io::{self, Write};
 

@@ -1,4 +1,4 @@
-//! `meridian object get` and `refs`.
+//! `meridian flag get` and `refs`.
 
 use std::io::{self, Write};
 

@@ -2,7 +2,6 @@
 
 use std::fmt::Write as _;
 
-use meridian_api::released_texts;
 use meridian_api::views::FindingView;
 use meridian_client::proto::admin_v2::{Advice, Remedy};
 use meridian_client::proto::{reason, rule};
@@ -211,7 +210,7 @@ impl CommandError {
         match error {
             Error::Refused { reason, findings, current_version, .. } => {
                 let accepts: Vec<_> = findings.iter().map(|it| Accept::of_rule(&it.rule)).collect();
-                let advice = advice.unwrap_or_else(|| released_texts::advice(&reason, &message));
+                let advice = advice.unwrap_or_default();
                 let (kind, hint) = match reason.as_str() {
                     reason::VERSION_CONFLICT => {
                         let hint = format!(
@@ -456,8 +455,8 @@ mod tests {
         let reason = "member-rules".to_owned();
         let message = "4 voters are an even number (can be forced)".to_owned();
         let findings = vec![finding("", Severity::Error)];
-        let text =
-            CommandError::from(Error::Refused { reason, message, findings, current_version: 0 }).text();
+        let error = Error::Refused { reason, message, findings, current_version: 0 };
+        let text = CommandError::of_call(error, Some(Advice::new("", &[Remedy::Force]))).text();
         assert_eq!(
             text,
             "error: 4 voters are an even number (can be forced)\n\

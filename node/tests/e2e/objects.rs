@@ -1,4 +1,4 @@
-//! `meridian object` and `meridian flag`.
+//! `meridian flag`, also under its hidden name `object`.
 
 use serde_json::{Value, json};
 use uuid::Uuid;

@@ -25,12 +25,7 @@ cluster_up() {
     mkdir -p "$DIRECTORY/nodes"
     chmod 700 "$DIRECTORY"
     cd "$DIRECTORY"
-    # The authority comes with a first certificate, which no node uses.
-    "$MERIDIAN" cert dev --dir "$DIRECTORY/certificates" --cluster-id "$CLUSTER" --node 1=localhost >/dev/null
-    # With a release that cannot tell authorities apart, that one signs for all nodes.
-    if [[ $("$MERIDIAN" interface --settings 2>/dev/null) == *learner_ca_file* ]]; then
-        mkdir -p "$authorities"
-    fi
+    mkdir -p "$DIRECTORY/certificates" "$authorities"
     for token in operator join; do
         od -An -N24 -tx1 /dev/urandom | tr -d ' \n' >"$token-token"
         sha256sum <"$token-token" | cut -d ' ' -f 1 >"$token-token-sha256"
@@ -54,9 +49,9 @@ region_up() {
     ip -n "$region" link set uplink master lan up
     ip -n "$region" link set lan up
     ip -n "$wan" link set "region-$NUMBER" master wan up
-    [ -d "$authorities" ] || return 0
     exec 9<"$authorities"
     flock 9
+    # An authority comes with a first certificate, which no node uses.
     for role in voter learner; do
         [ -d "$authorities/$REGION-$role" ] ||
             "$MERIDIAN" cert dev --dir "$authorities/$REGION-$role" --cluster-id "$CLUSTER" --node 1=localhost >/dev/null
@@ -100,7 +95,6 @@ of_node() {
 
 node_up() {
     local port=port-${ADDRESS##*.} signer=$authorities/$REGION-${SIGNER:-voter}
-    [ -d "$authorities" ] || signer=$DIRECTORY/certificates
     ip netns add "$node"
     ip -n "$region" link add "$port" type veth peer name eth0 netns "$node"
     ip -n "$region" link set "$port" master lan up
@@ -128,11 +122,9 @@ MERIDIAN_ADVERTISE__GRPC=$ADDRESS:7400
 MERIDIAN_ADVERTISE__PEER=$ADDRESS:7401
 MERIDIAN_AUTH__OPERATOR_TOKEN_SHA256=$(cat "$DIRECTORY/operator-token-sha256")
 MERIDIAN_JOIN__TOKEN_SHA256=$(cat "$DIRECTORY/join-token-sha256")
+MERIDIAN_PEER_TLS__LEARNER_CA_FILE=/run/node/learner-ca.pem
 VARIABLES
-    if [ -d "$authorities" ]; then
-        trust
-        echo MERIDIAN_PEER_TLS__LEARNER_CA_FILE=/run/node/learner-ca.pem >>"$home/environment"
-    fi
+    trust
     start
 }
 

@@ -1,7 +1,6 @@
 //! The result of a change of objects.
 
-use meridian_proto::admin_v2::write_request::What;
-use meridian_proto::admin_v2::{Consequence, Edit, Effect, Mode, WriteKind, WriteRequest, WriteResponse};
+use meridian_proto::admin_v2::{Consequence, Effect, Mode, WriteKind, WriteRequest, WriteResponse};
 use meridian_proto::{admin, config, rule};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -101,11 +100,7 @@ impl ChangedObjects {
         } else {
             None
         };
-        let is_stop = match response.kind() {
-            // A leader of 0.6.0 does not say.
-            WriteKind::Unspecified => only_stops(request),
-            kind => kind == WriteKind::Stop,
-        };
+        let is_stop = response.kind() == WriteKind::Stop;
         let newest = config::Release { version: response.newest_version, ..Default::default() };
         let schedule = response.schedule.unwrap_or_default();
         let mut consequences = response.consequences.into_iter();
@@ -157,11 +152,4 @@ fn unconfirmed_stop() -> FindingView {
         rule: rule::STOP_UNGUARDED.to_owned(),
         message: message.to_owned(),
     })
-}
-
-/// Whether a request consists of nothing but stops.
-pub fn only_stops(request: &WriteRequest) -> bool {
-    let Some(What::Objects(objects)) = &request.what else { return false };
-    objects.changes.is_empty()
-        && objects.edits.iter().all(|edit| matches!(edit, Edit { content: None, active: Some(false), .. }))
 }

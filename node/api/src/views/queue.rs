@@ -5,7 +5,7 @@ use serde::Serialize;
 
 #[derive(Serialize)]
 pub struct QueuedChange {
-    /// 0 in a dry run, and from a node of 0.6.0.
+    /// 0 in a dry run.
     pub number: u64,
     pub ids: Vec<String>,
     pub by: String,
@@ -123,7 +123,7 @@ pub struct Queued {
     pub begins_in_ms: Option<u64>,
     /// A request id for `meridian outcome`.
     pub ticket: String,
-    /// `None` if it has left the queue already, and from a leader of 0.6.0.
+    /// `None` if it has left the queue already.
     pub change: Option<QueuedChange>,
 }
 

@@ -16,7 +16,7 @@ export class Decision {
   constructor(environment, { changes, isDraft, onChange, onSubmit }) {
     this.environment = environment;
     this.isStop = changes.every(isStop);
-    // A leader of 0.6.0 stages a stop without this.
+    // A stop skips the stages and the queue too, so the page asks for its reason.
     this.now = h("input", { type: "checkbox", checked: this.isStop, onchange: onChange });
     const about = h(
       "span",

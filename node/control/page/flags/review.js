@@ -181,7 +181,7 @@ class Review {
       const isStopped = Boolean(outcome.stops?.some(({ id }) => id === it.id));
       return changedCard(it, change, pins, {
         tool: this.discardButton(change),
-        choice: change && this.valueChoice(it, change, outcome),
+        choice: change && this.valueChoice(it, change),
         isStopped,
       });
     });
@@ -226,12 +226,10 @@ class Review {
   }
 
   /** Absent unless the change stops a flag that is not an ordinary boolean.
-   * @type {(changed: Changed, change: Change, outcome: Outcome) => Child} */
-  valueChoice({ id, rules: model }, change, { warnings }) {
+   * @type {(changed: Changed, change: Change) => Child} */
+  valueChoice({ rules: model }, change) {
     if (!isStop(change) || !model || (model.value_type === "boolean" && change.value === undefined)) return null;
-    // A leader of 0.6.0 guesses the value, and warns of that.
-    const isNeeded = warnings.some(({ rule, path }) => ["stop/guessed", "stop/unforced"].includes(rule) && path === id);
-    return this.valueField(model, change, isNeeded);
+    return this.valueField(model, change, false);
   }
 
   /** @type {(model: Model, change: Change, isNeeded: boolean) => Child} */

@@ -54,7 +54,8 @@ fn help_of_each_command_lists_exit_codes() {
 #[test]
 fn second_names_of_commands_work_but_are_not_shown() {
     fn all_help(command: &mut clap::Command) -> String {
-        command.render_long_help().to_string() + &command.get_subcommands_mut().map(all_help).collect::<String>()
+        command.render_long_help().to_string()
+            + &command.get_subcommands_mut().map(all_help).collect::<String>()
     }
     assert!(matches!(parse("object list shop/live").unwrap().command, Command::Object(_)));
     assert!(matches!(parse("quota show").unwrap().command, Command::Limit(_)));

@@ -8,7 +8,6 @@ use meridian_api::views::{Diagnoses, Diagnosis};
 use meridian_client::proto::admin::Diagnosis as Message;
 use meridian_client::proto::admin_v2::Unstoppable;
 use meridian_client::proto::documents::SAFE_VALUE;
-use meridian_client::proto::formats::PINS_STATE_VERSION;
 
 use super::environments;
 use super::status::outlook::{Outlook, warning};
@@ -74,16 +73,9 @@ fn unstoppable(counted: Unstoppable) -> Option<Message> {
 }
 
 fn unfinished_upgrade(state_version: u32) -> Message {
-    let (subject, seen) = if state_version < PINS_STATE_VERSION {
-        ("pins", "pins are off, so a publish or a rollback can turn a disabled flag back on".to_owned())
-    } else {
-        (
-            "upgrade",
-            format!("the cluster is at state version {state_version}, so the newest features are off"),
-        )
-    };
+    let seen = format!("the cluster is at state version {state_version}, so the newest features are off");
     let advice = "when all nodes and edges are upgraded, run `meridian upgrade finish`".to_owned();
-    warning(subject, seen, advice, "upgrading.md#state-version")
+    warning("upgrade", seen, advice, "upgrading.md#state-version")
 }
 
 fn show(diagnoses: Diagnoses, output: Output) -> Result<(), Exit> {

@@ -70,7 +70,7 @@ pub(crate) async fn run(
         return Err(goal.not_in_time(&missing).into());
     }
     if goal == Goal::Drained && Votes::without(&targets, &nodes).are_too_few() {
-        // Only a leader of 0.6.0 lets such a drain through without `force`.
+        // The leader has checked this, but someone may have forced another drain since.
         if !force {
             let message = format!("{} drained, but the other voters are no majority", node_list(&targets));
             return Err(CommandError::local(message)

@@ -26,9 +26,6 @@ pub(super) fn glance_time(client: &Client) -> Duration {
     client.attempt_timeout()
 }
 
-/// An earlier node knows no approvals, schedules and ramps.
-pub(super) const PLANS_REVISION: u32 = 5;
-
 /// The lines of one kind in a brief view.
 const MAX_LINES: usize = 5;
 
@@ -268,15 +265,6 @@ pub(super) async fn amend(
 ) -> Result<Environment, CommandError> {
     let noun = if matches!(amendment, Amendment::RemovePins(_)) { "pin" } else { "queue" };
     let mut request = AmendRequest::default();
-    if matches!(
-        amendment,
-        Amendment::SetApprovals(_)
-            | Amendment::Approve(_)
-            | Amendment::PauseQueue(_)
-            | Amendment::PassRamp(_)
-    ) {
-        request.needs = PLANS_REVISION;
-    }
     (request.project, request.environment) = at.parts();
     request.request_id = retry.id();
     request.reason = reason;

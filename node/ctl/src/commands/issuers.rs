@@ -165,7 +165,6 @@ pub(crate) async fn run(client: &Client, command: IssuerCommand, output: Output)
             rule.policy_only = policy_only;
             rule.set_approvals(approvals.right());
             let mut request = SetIssuerRuleRequest::default();
-            request.needs = approvals.needs();
             request.request_id = retry.id();
             request.rule = Some(rule.clone());
             client.set_issuer_rule(request).await?;

@@ -11,7 +11,7 @@ use meridian_api::vendor_secret::VendorSecret;
 use meridian_client::proto::admin::{
     CreateKeyRequest, ListKeysRequest, ListReleasesRequest, RevokeKeyRequest, RotateKeyRequest, SdkKey,
 };
-use meridian_client::proto::admin_v2::{IssueKeyRequest, IssueKeyResponse, KeyKind};
+use meridian_client::proto::admin_v2::{IssueKeyRequest, KeyKind};
 use meridian_client::proto::documents::Format;
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error, Secret};
@@ -159,19 +159,6 @@ fn is_client_key(secret: &Secret) -> bool {
     VendorSecret::of(secret.expose()) == Some(VendorSecret::StatsigClientKey)
 }
 
-/// Sends the request for a key with an imported secret.
-pub(super) async fn import_key(
-    client: &Client,
-    mut request: IssueKeyRequest,
-) -> Result<IssueKeyResponse, Error> {
-    /// An earlier leader would give a vendor's secret all rights.
-    const IMPORT_REVISION: u32 = 5;
-    if request.base.as_ref().is_some_and(|key| VendorSecret::of(&key.secret).is_some()) {
-        request.needs = IMPORT_REVISION;
-    }
-    client.issue_key_with(request).await
-}
-
 pub(super) fn new_secret(kind: Kind) -> Result<Secret, CommandError> {
     generate(kind).map_err(|error| CommandError::local(format!("cannot make a secret: {error}")))
 }
@@ -218,11 +205,9 @@ pub(crate) async fn run(client: &Client, command: KeyCommand, output: Output) ->
             request.targets.clone_from(&targets);
             request.set_kind(kind.unwrap_or_default());
             (request.server, request.history, request.no_history) = (server, history, no_history);
-            let created = match import.import {
-                Some(_) => import_key(client, request).await,
-                None => client.issue_key_with(request).await,
-            };
-            let created = created
+            let created = client
+                .issue_key_with(request)
+                .await
                 .map_err(|error| import.failed(error, &secret, &hint).hint_if_missing(&environment))?;
             let is_public = public || created.kind() == KeyKind::Public;
             let key = created.key.ok_or(Error::Malformed { missing: "key" })?;

@@ -22,7 +22,7 @@ use sha2::{Digest as _, Sha256};
 
 use self::source::{Source, SourceArgs};
 use super::environments::{self, Environment, amend};
-use super::keys::{import_key, mistakes};
+use super::keys::mistakes;
 use super::publish::Accepted;
 use crate::error::{CommandError, Kind};
 use crate::exit::examples;
@@ -240,7 +240,7 @@ async fn import(
             Some(CreateKeyRequest { project, environment, secret, label, ..CreateKeyRequest::default() });
         // Only a backend token can read the source.
         request.server = true;
-        let created = import_key(client, request).await.map_err(|error| {
+        let created = client.issue_key_with(request).await.map_err(|error| {
             let hint = format!("leave out --import-key, and import it with `meridian key create {at} --server --import - < FILE`");
             let is_invalid = matches!(error, Error::Invalid { .. });
             let error = CommandError::from(error).about("cannot import the key");

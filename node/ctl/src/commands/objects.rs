@@ -253,11 +253,12 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
             let based_on = if other.is_some() { 0 } else { file.version };
             return change::send(client, &environment, objects, based_on, terms, output).await;
         }
-        ObjectCommand::Stop { named: Named { environment, ids, terms }, value } => {
+        ObjectCommand::Stop { named: Named { environment, ids, mut terms }, value } => {
             if terms.at.is_some() {
                 let error = CommandError::new(Kind::Usage, "a stop never waits");
                 return Err(error.hint("schedule `meridian flag disable` instead").into());
             }
+            (terms.now, terms.queue) = (true, false);
             for id in ids {
                 let mut stop = Edit::default();
                 stop.id = id;

@@ -13,7 +13,6 @@ use meridian_client::{Client, Error, Secret};
 use serde::Serialize;
 
 use super::by_name;
-use super::environments::PLANS_REVISION;
 use super::keys::new_secret;
 use super::last_use::{self, WithLastUse};
 use crate::error::CommandError;
@@ -119,10 +118,6 @@ impl Approvals {
             ApprovalRight::Unspecified
         }
     }
-
-    pub(super) fn needs(self) -> u32 {
-        if self.right() == ApprovalRight::Unspecified { 0 } else { PLANS_REVISION }
-    }
 }
 
 /// The name of a right in JSON.
@@ -179,7 +174,6 @@ pub(crate) async fn run(client: &Client, command: OperatorCommand, output: Outpu
             let mut request = IssueTokenRequest::default();
             request.policy_only = policy_only;
             request.set_approvals(approvals.right());
-            request.needs = approvals.needs();
             request.renewable = renewable;
             request.not_renewable = not_renewable;
             request.base = Some(CreateOperatorRequest {

@@ -6,7 +6,6 @@ use clap::Subcommand;
 use meridian_api::views::Pin;
 use meridian_client::Client;
 use meridian_client::proto::admin_v2::amend_request::Amendment;
-use meridian_client::proto::formats::PINS_STATE_VERSION;
 use serde::Serialize;
 
 use super::environments::{self, Environment, Located, Selected, amend};
@@ -90,9 +89,6 @@ const COLUMNS: &[Column<Located<Pin>>] = &[
 
 impl View for Pins {
     fn text(&self, now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        if self.state_version < PINS_STATE_VERSION {
-            return writeln!(to, "pins are off: `meridian upgrade finish` turns them on");
-        }
         if self.pins.is_empty() {
             return writeln!(to, "no pins");
         }
@@ -123,13 +119,13 @@ mod tests {
         environment.environment = "live".into();
         environment.pin_count = 1;
         environment.pins = vec![pin];
-        let mut details = Details { state_version: 4, environments: vec![environment.into()] };
+        let mut details = Details { state_version: 9, environments: vec![environment.into()] };
         let pins = details.take(|environment| &mut environment.pins);
         check(
-            &Pins { is_one_environment: true, pins, environments: details.environments, state_version: 4 },
+            &Pins { is_one_environment: true, pins, environments: details.environments, state_version: 9 },
             "ID             PINNED  VERSION  BY       SINCE   REASON\n\
              gate/checkout  off     43       on-call  2h ago  INC\\n812\n",
-            r#"{"pins":[{"project":"shop","environment":"live","id":"gate/checkout","cause":"off","version":43,"by":"on-call","reason":"INC\n812","time_ms":1727992800000,"emergency":false,"ends_with":null,"summary":"off","text":""}],"environments":[{"project":"shop","environment":"live","source":null,"pin_count":1,"queued_count":0,"stop_count":0}],"state_version":4}"#,
+            r#"{"pins":[{"project":"shop","environment":"live","id":"gate/checkout","cause":"off","version":43,"by":"on-call","reason":"INC\n812","time_ms":1727992800000,"emergency":false,"ends_with":null,"summary":"off","text":""}],"environments":[{"project":"shop","environment":"live","source":null,"pin_count":1,"queued_count":0,"stop_count":0}],"state_version":9}"#,
         );
     }
 }

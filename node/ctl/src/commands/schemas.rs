@@ -13,7 +13,6 @@ use meridian_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 
-use super::environments::PLANS_REVISION;
 use crate::error::{CommandError, Kind};
 use crate::exit::examples;
 use crate::flags::{Retry, or_empty};
@@ -183,7 +182,7 @@ pub(super) async fn fetch(
 ) -> Result<Vec<Schema>, Error> {
     let mut request = ListSchemasRequest::default();
     (request.project, request.environment) = at.parts();
-    (request.needs, request.infer) = (PLANS_REVISION, infer);
+    request.infer = infer;
     Ok(client.schemas(request).await?.schemas)
 }
 

@@ -5,7 +5,7 @@ mod splits;
 
 use clap::Subcommand;
 use meridian_client::Client;
-use meridian_client::proto::formats::{PINS_STATE_VERSION, STATE, STOPS_STATE_VERSION};
+use meridian_client::proto::formats::STATE;
 use serde::Serialize;
 
 use crate::error::CommandError;
@@ -52,18 +52,6 @@ async fn finish(client: &Client, output: Output) -> Result<(), Exit> {
         state_version: response.state_version,
         finished: response.state_version >= STATE,
     };
-    let raised = finished.state_version_before + 1..=finished.state_version;
-    if raised.contains(&PINS_STATE_VERSION) {
-        output.note(
-            "warning: flags that were turned off earlier have no overwrite protection: repeat `meridian flag \
-             stop ENV FLAG --now --reason TEXT` for each that must stay off",
-        );
-    } else if raised.contains(&STOPS_STATE_VERSION) {
-        output.note(
-            "a write can still undo an earlier stop: `meridian pin list` shows them, and \
-             `meridian flag stop ENV FLAG --now --reason TEXT` makes one stay",
-        );
-    }
     let error = CommandError::local(format!(
         "the upgrade is not finished, because the leader allows only state version {}, and this release has {STATE}",
         finished.state_version
@@ -73,15 +61,10 @@ async fn finish(client: &Client, output: Output) -> Result<(), Exit> {
     let shown = output.show(&line(
         finished,
         |&Finished { state_version_before: before, state_version: now, .. }, _| {
-            let pins = if now >= PINS_STATE_VERSION {
-                "on"
-            } else {
-                "off, because of the leader's max_state_version"
-            };
             if before == now {
-                format!("unchanged: the cluster is at state version {now}; pins are {pins}")
+                format!("unchanged: the cluster is at state version {now}")
             } else {
-                format!("raised the state version from {before} to {now}; pins are {pins}")
+                format!("raised the state version from {before} to {now}")
             }
         },
     ));

@@ -1,14 +1,7 @@
 {{/* Refuses values that would run less than they seem to. */}}
 {{- define "meridian.checks" -}}
 {{- if not .Values.regions }}
-  {{- fail `the values have no regions: use the values.yaml that "meridian init" has written, or add the file with this cluster's region.
-If this release has relied on the default regions of chart 0.6.0, add these values, which keep all its pods:
-
-regions:
-  - { name: us-east, nodes: [1] }
-  - { name: eu-west, nodes: [2] }
-  - { name: ap-south, nodes: [3] }
-allowUnplacedRegions: true` }}
+  {{- fail `the values have no regions: use the values.yaml that "meridian init" has written, or add the file with this cluster's region.` }}
 {{- end }}
 {{- $hasVoter := false }}
 {{- $withMembers := 0 }}

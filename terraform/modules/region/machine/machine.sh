@@ -27,9 +27,6 @@ metadata() {
 # The certificate is not verified, because an expired one has to be reported too.
 daemon() { curl --silent --insecure --max-time 5 "${@:2}" "https://localhost:7403/$1"; }
 
-# An image may hold the previous release, which refuses settings that it does not know.
-has_setting() { [[ $(meridian interface --settings 2>/dev/null) == *"\"$1\""* ]]; }
-
 start() {
     meridian --version || fail "the image has no meridian that runs on $(uname --machine): install it as /usr/local/bin/meridian"
     systemd-sysusers /etc/sysusers.d/meridian.conf
@@ -71,12 +68,8 @@ environment() {
     address=$(metadata local-ipv4)
     printf '%s\n' "AWS_REGION=$REGION" "MERIDIAN_ZONE=$zone"
     if [ "$ROLE" != voter ]; then
-        if has_setting listen.sdk_grpc; then
-            port=$OPERATOR_PORT
-            printf '%s\n' MERIDIAN_LISTEN__SDK_GRPC=0.0.0.0:7400 "MERIDIAN_LISTEN__GRPC=0.0.0.0:$port" "$SDK_FILTERS"
-        else
-            echo "this release serves operators on the load balancer's port: use a newer image" >&2
-        fi
+        port=$OPERATOR_PORT
+        printf '%s\n' MERIDIAN_LISTEN__SDK_GRPC=0.0.0.0:7400 "MERIDIAN_LISTEN__GRPC=0.0.0.0:$port" "$SDK_FILTERS"
     fi
     if [ "$ROLE" = edge ]; then
         echo "MERIDIAN_UPSTREAM__TOKEN_FILE=$etc/token"
@@ -104,13 +97,7 @@ certificates() {
     parameter trusted/voters >"$next/ca.pem"
     parameter trusted/learners >"$next/learner-ca.pem"
     cat "$next/ca.pem" "$next/learner-ca.pem" >"$next/trusted"
-    if ! grep --quiet CERTIFICATE "$next/learner-ca.pem"; then
-        rm "$next/learner-ca.pem"
-    elif ! has_setting peer_tls.learner_ca_file; then
-        echo "this release trusts the authorities of learners like those of voters: use a newer image" >&2
-        cp "$next/trusted" "$next/ca.pem"
-        rm "$next/learner-ca.pem"
-    fi
+    grep --quiet CERTIFICATE "$next/learner-ca.pem" || rm "$next/learner-ca.pem"
 
     host=$(metadata local-hostname)
     address=$(metadata local-ipv4)

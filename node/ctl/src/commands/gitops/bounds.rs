@@ -66,10 +66,6 @@ impl Shared {
         let Self { what, bound, count, way_out } = *self;
         let total = count(&state.total) as usize;
         let mut sums = vec![Sum { what: what.to_owned(), now: total, added, bound, way_out }];
-        // Shares came with the same state version as pins.
-        if !state.keeps_pins {
-            return sums;
-        }
         for (project, added) in by_project {
             let now = state.usage.get(*project).map_or(0, |usage| count(usage) as usize);
             let bound = max_share((bound + now).saturating_sub(total));
@@ -232,13 +228,13 @@ mod tests {
         let mut state = ClusterState::default();
         let policy = Policy { stages: vec![Vec::new()], ..Policy::default() };
         state.policies.insert("default".to_owned(), policy);
-        assert_eq!(first_refusal(sums(&state, &plan(1_000, 1))), "");
+        assert_eq!(first_refusal(sums(&state, &plan(500, 1))), "", "a project gets half of them");
         assert!(first_refusal(sums(&state, &plan(1_001, 1))).contains("1001 to the 0 running rollouts"));
         assert_eq!(first_refusal(sums(&state, &plan(1_001, 0))), "", "a first version has no rollout");
 
-        state.total.environments = MAX_ENVIRONMENTS as u64 - 1;
+        state.total.environments = MAX_ENVIRONMENTS as u64 - 2;
         assert_eq!(first_refusal(sums(&state, &plan(1, 0))), "");
-        assert!(first_refusal(sums(&state, &plan(2, 0))).contains("2 to the 19999 environments"));
+        assert!(first_refusal(sums(&state, &plan(3, 0))).contains("3 to the 19998 environments"));
         state.total.projects = MAX_PROJECTS as u64;
         assert!(first_refusal(sums(&state, &plan(1, 0))).contains("1 to the 20000 projects"));
     }
@@ -258,8 +254,6 @@ mod tests {
         let mut state = ClusterState::default();
         state.total = usage(19_980);
         state.usage.insert(project.clone(), usage(10));
-        assert_eq!(first_refusal(sums(&state, &plan(6))), "", "the cluster has no shares yet");
-        state.keeps_pins = true;
         assert_eq!(first_refusal(sums(&state, &plan(5))), "");
         let sum = format!("adds 6 to the 10 environments of project {project}, and the limit is 15");
         assert!(first_refusal(sums(&state, &plan(6))).contains(&sum));

@@ -14,7 +14,6 @@ use meridian_client::proto::admin::{
 use meridian_client::proto::admin_v2::{
     self, GetProjectsRequest, GetProjectsResponse, ListEnvironmentsRequest, Origin, Usage,
 };
-use meridian_client::proto::formats::PINS_STATE_VERSION;
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
 
@@ -51,8 +50,6 @@ pub(super) struct ClusterState {
     rollouts: BTreeMap<String, EnvironmentRollout>,
     /// By `project/environment`.
     running: BTreeMap<String, DescribedRollout>,
-    /// Releases have origins too.
-    pub(super) keeps_pins: bool,
     /// The sources and the numbers of pins, by `project/environment`.
     pinning: BTreeMap<String, admin_v2::Environment>,
 }
@@ -79,9 +76,7 @@ impl ClusterState {
             projects.insert(project.name);
         }
         let limits = found.limits.into_iter();
-        let pinning = found.environments.unwrap_or_default();
-        let keeps_pins = pinning.state_version >= PINS_STATE_VERSION;
-        let pinning = pinning.environments.into_iter();
+        let pinning = found.environments.unwrap_or_default().environments.into_iter();
         let of_project = limits.filter_map(|limit| match limit.target {
             Some(Target::Project(project)) => Some((project, limit.quota?)),
             Some(Target::Key(_)) | None => None,
@@ -96,7 +91,6 @@ impl ClusterState {
             projects,
             environments,
             limits: of_project.collect(),
-            keeps_pins,
             pinning: pinning.map(|it| (format!("{}/{}", it.project, it.environment), it)).collect(),
             policies,
             running,
@@ -161,7 +155,7 @@ impl ClusterState {
 
     /// Whether an unchanged file tells the cluster something.
     pub(super) fn needs_agreement(&self, name: &str) -> bool {
-        self.keeps_pins && (!self.has_source(name) || self.has_pins(name))
+        !self.has_source(name) || self.has_pins(name)
     }
 
     pub(super) async fn pins(&self, client: &Client, name: &str) -> Result<Vec<admin_v2::Pin>, CommandError> {

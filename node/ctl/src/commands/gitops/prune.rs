@@ -3,7 +3,6 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_client::Client;
-use meridian_client::proto::reason;
 use serde::{Deserialize, Serialize};
 
 use super::apply::Applier;
@@ -120,11 +119,6 @@ impl WithoutFile {
 
 /// Refuses a `--prune` that cannot work. An earlier run may have deleted an environment.
 pub(super) fn check(applier: &Applier<'_>, without_file: &[WithoutFile]) -> Result<(), CommandError> {
-    if !applier.state.keeps_pins && !applier.run.prunes.is_empty() {
-        let message = "`--prune` needs state version 4, because the cluster does not know yet which environments come from files";
-        let hint = "upgrade all nodes, run `meridian upgrade finish`, and delete those that have no file by then with `meridian env delete`";
-        return Err(CommandError::local(message).reason(reason::UPGRADE_NEEDED).hint(hint));
-    }
     for name in applier.run.prunes.iter().filter(|name| applier.state.environments.contains_key(*name)) {
         match without_file.iter().find(|environment| environment.name() == *name) {
             Some(environment) if environment.is_pruned() => {}
@@ -153,7 +147,7 @@ pub(super) async fn reserved(
             .map(|it| it.name())
             .filter(|it| !state.environments.contains_key(it)),
     );
-    if wanted.is_empty() || !state.keeps_pins {
+    if wanted.is_empty() {
         return Ok(BTreeMap::new());
     }
     let deleted = client.deleted().await?.into_iter().map(|it| Owner::new(it.project, it.environment));

@@ -288,11 +288,8 @@ pub(super) async fn dry_run(
     options.with_descriptions = true;
     options.schemas = candidate.schemas.iter().cloned().map(Into::into).collect();
     options.allow_new_environment = !state.environments.contains_key(&name);
-    let accepted = Accept::ALL.iter().filter(|accept| {
-        // A leader of 0.6.0 refuses the name `fault`.
-        **accept != Accept::Fault && (**accept != Accept::UnknownEvaluator || overrides.has(**accept))
-    });
-    let fault = Accept::Fault.as_str().to_owned();
+    let accepted =
+        Accept::ALL.iter().filter(|accept| **accept != Accept::UnknownEvaluator || overrides.has(**accept));
     options.accept = accepted.map(|accept| accept.as_str().to_owned()).collect();
     let known = policy.filter(|name| state.policies.contains_key(*name));
     options.pace = known.map(|name| Pace::Policy(name.to_owned()));
@@ -309,12 +306,6 @@ pub(super) async fn dry_run(
                     && options.when_busy() != WhenBusy::Replace =>
             {
                 options.set_when_busy(WhenBusy::Replace);
-            }
-            Err(error)
-                if writes::is_refused_as(&error, &[reason::UNACCEPTED_CHANGE])
-                    && !options.accept.contains(&fault) =>
-            {
-                options.accept.push(fault.clone());
             }
             Err(error) => return Err(error),
         }

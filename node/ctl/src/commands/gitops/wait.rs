@@ -244,10 +244,6 @@ async fn later_apply(
 ) -> Result<Option<u64>, CommandError> {
     let client = applier.run.client;
     let newest = applier.state.head(&at.to_string()).version;
-    // Such a cluster has no origins, and no pin would keep an aborted change from returning.
-    if !applier.state.keeps_pins {
-        return Ok((newest > planned).then_some(newest));
-    }
     let pins = applier.state.pins(client, &at.to_string()).await?;
     let is_pinned =
         |version| pins.iter().any(|pin| pin.cause() == PinCause::TakenBack && pin.version == version);

@@ -3,14 +3,11 @@
 use std::io::{self, Write};
 
 use clap::Args;
-use meridian_api::released_texts;
-use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop, only_stops};
+use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop};
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{
-    Mode, Objects, Options, Origin, Remedy, Timing, WhenBusy, WriteRequest, WriteResponse,
-};
+use meridian_client::proto::admin_v2::{Mode, Objects, Options, Origin, Remedy, Timing, WhenBusy};
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
@@ -28,7 +25,6 @@ use crate::output::{Exit, Output};
 use crate::text::{clean, counted, shell_word};
 use crate::view::View;
 
-const NO_REASON: &str = "no reason given";
 const RESUMED: &str = "resumed";
 const RESUME_HINT: &str = "add `--queue` to resume after the rollout, or `--now --reason TEXT` to resume in each region \
                            as soon as it has the flag's newest rules";
@@ -42,7 +38,7 @@ pub struct Terms {
     /// For emergencies: skip the stages and change all regions immediately. A running rollout continues with the change
     /// included. Requires --reason
     #[arg(long, requires = "reason")]
-    now: bool,
+    pub(super) now: bool,
     /// If a rollout is running or the change needs an approval, queue it. With --wait, exits with 13 if it is dropped
     #[arg(long, conflicts_with = "now")]
     pub(super) queue: bool,
@@ -109,11 +105,7 @@ pub(super) async fn send(
     }
     let mut request = write::request(at, What::Objects(objects.clone()), options, &retry);
     request.needs = needs;
-    let written = if only_stops(&request) {
-        send_stop(client, &request).await
-    } else {
-        with_details(client.write(request.clone())).await
-    };
+    let written = with_details(client.write(request.clone())).await;
     let response = written.map_err(|error| {
         let meets_rollout =
             matches!(&error.error, Error::Refused { reason, .. } if reason == reason::ROLLOUT_RUNNING);
@@ -156,12 +148,11 @@ pub(super) async fn send(
     if let Some(freshness) = change.freshness.as_ref().filter(|freshness| freshness.stale) {
         output.warn(&freshness.text);
     }
-    // A stop that a leader of 0.6.0 has staged has not reached most clients yet, and `--wait` follows it.
     let is_stop = change.is_stop && !has_warning(&change, rule::STOP_UNFORCED);
     let is_rollback = objects.changes.iter().any(|it| matches!(it.change, Some(Change::AsInVersion(_))));
     let arrival = if validate_only || change.queued.is_some() {
         None
-    } else if is_stop && change.blocks_for_ms == 0 {
+    } else if is_stop {
         Some(TakeBack::of_stop(client, at, version).await)
     } else if is_rollback && wait.requested().is_none() {
         Some(TakeBack::of_version(client, at, version).await)
@@ -188,26 +179,6 @@ pub(super) async fn send(
     wait.finish(client, at, version, &report, output).await
 }
 
-/// A leader of 0.6.0 stages a stop unless it has `now` with a reason, and refuses that to a policy-only token. A newer
-/// leader takes the first of these requests, and would treat the others alike.
-async fn send_stop(client: &Client, stop: &WriteRequest) -> Result<WriteResponse, Box<DetailedError>> {
-    let mut request = stop.clone();
-    let options = request.options.get_or_insert_default();
-    options.pace = Some(Pace::Now(true));
-    options.set_when_busy(WhenBusy::Unspecified);
-    let written = with_details(client.write(request.clone())).await;
-    let options = request.options.get_or_insert_default();
-    match written.as_ref().map_err(|error| &error.error) {
-        Err(Error::Invalid { .. }) if options.reason.is_empty() => NO_REASON.clone_into(&mut options.reason),
-        Err(Error::PermissionDenied { .. }) => {
-            options.pace = None;
-            options.set_when_busy(WhenBusy::Queue);
-        }
-        _ => return written,
-    }
-    with_details(client.write(request)).await
-}
-
 /// Replaces the advice that names options of `meridian publish`.
 pub(super) fn with_hint(
     detailed: DetailedError,
@@ -227,7 +198,7 @@ pub(super) fn with_hint(
     let (Error::Refused { reason, message, .. } | Error::NotFound { reason, message }) = &mut error else {
         return error.into();
     };
-    let advice = advice.unwrap_or_else(|| released_texts::advice(reason, message));
+    let advice = advice.unwrap_or_default();
     if advice.offers(Remedy::Abort) && !advice.fact.is_empty() {
         *message = advice.fact;
         return CommandError::from(error).hint(format!(

@@ -14,10 +14,7 @@ use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 
-/// An earlier leader would ignore `by`, and give a flag no safe value.
-const VALUES_REVISION: u32 = 5;
-
-/// An earlier leader would declare the value of a setting safe.
+/// A leader of 0.7.0 would declare the value of a setting safe.
 const SETTINGS_REVISION: u32 = 6;
 
 #[derive(Clone, Debug, Args)]
@@ -130,8 +127,6 @@ pub(super) async fn flag(client: &Client, create: Create, output: Output) -> Res
     }
     if is_setting || safe_value.is_some() {
         new.terms.needs = SETTINGS_REVISION;
-    } else if by.is_some() || !variants.is_empty() {
-        new.terms.needs = VALUES_REVISION;
     }
     let awaits_share = share.is_none() && variants.is_empty() && !new.terms.validate_only;
     let (at, name) = (new.environment.clone(), new.name.clone());

@@ -11,7 +11,6 @@ use meridian_client::proto::admin_v2::{DescribeObjectsRequest, TryUserRequest};
 use serde_json::Value;
 
 use super::{Attribute, attribute, file};
-use crate::commands::environments::PLANS_REVISION;
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::text::clean;
@@ -39,9 +38,7 @@ pub(super) async fn run(client: &Client, asked: Try, output: Output) -> Result<(
     let mut request = TryUserRequest::default();
     (request.project, request.environment) = asked.environment.parts();
     request.id = asked.id;
-    if let Some(at_ms) = asked.at {
-        (request.at_ms, request.needs) = (at_ms, PLANS_REVISION);
-    }
+    request.at_ms = asked.at.unwrap_or(0);
     request.context =
         asked.attributes.into_iter().map(|it| (it.name, it.value)).collect::<Value>().to_string().into();
     if let Some(path) = asked.with {

@@ -8,7 +8,6 @@ use meridian_client::Client;
 use meridian_client::proto::admin_v2::{DescribeUseRequest, FlagUse, UseVerdict};
 use serde::Serialize;
 
-use crate::commands::environments::PLANS_REVISION;
 use crate::error::CommandError;
 use crate::flags::{self, or_empty};
 use crate::names::EnvironmentName;
@@ -69,7 +68,7 @@ pub(super) async fn run(
 ) -> Result<(), Exit> {
     let mut request = DescribeUseRequest::default();
     (request.project, request.environment) = at.parts();
-    (request.needs, request.period_ms) = (PLANS_REVISION, millis(period));
+    request.period_ms = millis(period);
     let mut flags = Vec::new();
     let mut has_short_history = false;
     loop {

@@ -9,7 +9,6 @@ use meridian_client::{Client, Error};
 use serde::Serialize;
 
 use super::ticket::state_words;
-use crate::commands::environments::PLANS_REVISION;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
 use crate::text::{age, clean, span, utc};
@@ -26,7 +25,6 @@ pub(super) struct Shown {
 
 pub(super) async fn read(client: &Client, at: &EnvironmentName, number: u64) -> Result<Shown, CommandError> {
     let mut request = ListEnvironmentsRequest::default();
-    request.needs = PLANS_REVISION;
     (request.project, request.environment) = at.parts();
     request.describe_queued = number;
     let environment = client.environments(request).await?.environments.pop().unwrap_or_default();

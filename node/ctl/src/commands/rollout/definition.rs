@@ -24,7 +24,7 @@ pub(crate) struct Policy {
     pub(crate) stage_bake_ms: Vec<u64>,
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub(crate) required_checks: Vec<String>,
-    /// Only a leader of 0.6.0 reads this.
+    /// Stored and shown, but without effect, because a stop always skips the stages.
     #[serde(default, skip_serializing_if = "std::ops::Not::not")]
     pub(crate) stops_now: bool,
 }

@@ -23,16 +23,12 @@ use crate::output::{Exit, Output};
 use crate::text::{clean, counted, shell_word};
 use crate::view::View;
 
-/// The revision of the admin contract whose nodes give a verdict.
-const VERDICT_REVISION: u32 = 5;
-
 /// One look at a version.
 #[derive(Default)]
 pub(crate) struct Seen {
     pub(super) progress: RolloutProgress,
     additions: ProgressAdditions,
-    /// `None` from a node of 0.6.0.
-    pub(super) arrival: Option<Arrival>,
+    pub(super) arrival: Arrival,
     pub(super) is_rollout_rejected: bool,
     /// The last rollout of the environment, which may be that of another version.
     pub(super) last_rollout: Option<DescribedRollout>,
@@ -68,7 +64,7 @@ pub(super) async fn poll(client: &Client, question: DescribeRolloutsRequest) -> 
     Ok(Seen {
         progress,
         additions: described.progress.unwrap_or_default(),
-        arrival: described.arrival,
+        arrival: described.arrival.ok_or(Error::Malformed { missing: "arrival" })?,
         is_rollout_rejected: described.is_rollout_rejected,
         last_rollout,
         results,
@@ -138,17 +134,7 @@ impl Watch {
     pub(crate) async fn look(&self, client: &Client) -> Result<Judgement, Error> {
         let mut question = question(&self.at, self.version);
         self.goal.add_to(&mut question);
-        let mut seen = poll(client, question.clone()).await?;
-        if seen.arrival.is_none() {
-            question.needs = VERDICT_REVISION;
-            seen = poll(client, question).await.map_err(|_| Error::Invalid {
-                message:
-                    "only nodes of 0.6.0 answer, and they cannot say whether a version has arrived: upgrade \
-                          the nodes, or wait with the `meridian` command of 0.6.0"
-                        .to_owned(),
-            })?;
-        }
-        Ok(self.judge(seen))
+        Ok(self.judge(poll(client, question).await?))
     }
 
     /// The error of a wait whose time ran out while no node answered. Exit code 7 would say that nothing was published.
@@ -161,7 +147,6 @@ impl Watch {
         let count = seen.count();
         let rollout = seen.take_rollout(self.version);
         let Seen { progress, additions, arrival, results, .. } = seen;
-        let arrival = arrival.unwrap_or_default();
         let longest_time = rollout.as_ref().map(DescribedRollout::longest_time);
         let rollout = rollout.map(Rollout::from);
         let (state, verdict) = (progress.state(), arrival.verdict());
@@ -356,7 +341,7 @@ mod tests {
         let mut arrival = Arrival::default();
         arrival.set_verdict(verdict);
         let watch = Watch::new(&"shop/live".parse().unwrap(), 42, goal.parse().unwrap());
-        watch.judge(Seen { progress, arrival: Some(arrival), ..Seen::default() })
+        watch.judge(Seen { progress, arrival, ..Seen::default() })
     }
 
     #[test]

@@ -54,7 +54,7 @@ async fn look_at_newest(
     if listed.may_be_stale || version == 0 || row.rollout.as_ref().is_some_and(|it| is_running(it.state())) {
         return None;
     }
-    let is_counting = |seen: &Seen| seen.arrival.as_ref().is_some_and(|arrival| arrival.is_counting);
+    let is_counting = |seen: &Seen| seen.arrival.is_counting;
     Some((version, poll_briefly(client, question(at, version), is_counting).await?))
 }
 

@@ -17,7 +17,7 @@ use crate::view::View;
 
 #[derive(Serialize)]
 pub(crate) struct TakeBack {
-    /// `unknown` if no node has answered in time, or only one of 0.6.0.
+    /// `unknown` if no node has answered in time.
     verdict: String,
     #[serde(flatten)]
     count: Option<Count>,
@@ -37,10 +37,8 @@ struct Count {
     /// A sample.
     laggards: Vec<Laggard>,
     /// All members and edges that may not have it, and their regions.
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unconfirmed_nodes: Option<u32>,
-    #[serde(skip_serializing_if = "Option::is_none")]
-    unconfirmed_regions: Option<Vec<String>>,
+    unconfirmed_nodes: u32,
+    unconfirmed_regions: Vec<String>,
     /// Clients reject the version of the running rollout, and so its twin with the change.
     needs_abort: bool,
 }
@@ -48,7 +46,7 @@ struct Count {
 pub(super) async fn look(client: &Client, at: &EnvironmentName, version: u64) -> Option<Seen> {
     let mut question = question(at, version);
     question.set_goal(Goal::Everywhere);
-    let is_pending = |seen: &Seen| seen.arrival.as_ref().is_some_and(|it| it.verdict() == Verdict::Pending);
+    let is_pending = |seen: &Seen| seen.arrival.verdict() == Verdict::Pending;
     poll_briefly(client, question, is_pending).await
 }
 
@@ -62,15 +60,15 @@ impl TakeBack {
     }
 
     pub(super) fn new(at: &EnvironmentName, version: u64, seen: Option<Seen>) -> Self {
-        let verdict = seen.as_ref().and_then(|seen| Some(verdict_name(seen.arrival.as_ref()?.verdict())));
+        let verdict =
+            seen.as_ref().map_or_else(|| UNKNOWN.to_owned(), |seen| verdict_name(seen.arrival.verdict()));
         let count = seen.map(|seen| Count {
             clients: seen.count(),
             laggards: seen.progress.laggards.into_iter().map(Laggard::from).collect(),
-            unconfirmed_nodes: seen.arrival.as_ref().map(|arrival| arrival.unconfirmed_nodes),
-            unconfirmed_regions: seen.arrival.map(|arrival| arrival.unconfirmed_regions),
+            unconfirmed_nodes: seen.arrival.unconfirmed_nodes,
+            unconfirmed_regions: seen.arrival.unconfirmed_regions,
             needs_abort: seen.is_rollout_rejected,
         });
-        let verdict = verdict.unwrap_or_else(|| UNKNOWN.to_owned());
         Self { verdict, count, at: at.to_string(), version, what: format!("version {version}") }
     }
 
@@ -100,14 +98,11 @@ impl TakeBack {
         };
         let mut line = format!("{verdict}: {}", clients.sentence(what).unwrap_or_else(none));
         let named = clients.unconfirmed.named_count();
-        if let Some((nodes, regions)) = unconfirmed_nodes.zip(unconfirmed_regions.as_ref())
-            && nodes as usize > named
-        {
-            line += &format!("; {nodes} nodes and edges in {} may not have it", regions.join(", "));
+        if *unconfirmed_nodes as usize > named {
+            let regions = unconfirmed_regions.join(", ");
+            line += &format!("; {unconfirmed_nodes} nodes and edges in {regions} may not have it");
         }
-        if verdict == UNKNOWN {
-            line += "; a node of 0.6.0 has answered, which gives no verdict";
-        } else if laggards.len() > named {
+        if laggards.len() > named {
             line += &format!("; {wait} lists who is behind");
         }
         line

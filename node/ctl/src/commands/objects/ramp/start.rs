@@ -112,15 +112,14 @@ async fn check_token(client: &Client, ramp: &Ramp, flag: &Flag, start: &Start) -
 async fn check_stop(client: &Client, ramp: &Ramp, flag: &Flag) -> Result<(), CommandError> {
     let id = &flag.id;
     let tried = dry_run(client, ramp, stop_request(&ramp.environment, id, "dry run")).await?;
-    let doubts = [rule::STOP_GUESSED, rule::STOP_UNFORCED, rule::STOP_UNGUARDED, rule::PIN_FULL];
+    let doubts = [rule::STOP_UNFORCED, rule::STOP_UNGUARDED, rule::PIN_FULL];
     if let Some(doubt) = tried.warnings.iter().find(|warning| doubts.contains(&warning.rule.as_str())) {
         return Err(CommandError::local(format!("stopping {id} would not be safe: {}", doubt.message)));
     }
     let parsed = |json: &str| serde_json::from_str::<Value>(json).ok();
     let launched = parsed(&flag.share(&ramp.environment)?.launched);
     match tried.stops.first() {
-        None => Err(CommandError::local(format!("the node does not confirm that it can stop {id}"))
-            .hint("upgrade all nodes, and run `meridian upgrade finish`")),
+        None => Err(CommandError::local(format!("the node does not confirm that it can stop {id}"))),
         Some(stop) if parsed(&stop.gives) == launched => Err(CommandError::local(format!(
             "stopping {id} would give all users the value that the ramp launches"
         ))

@@ -1418,6 +1418,9 @@ pub struct Diagnosis {
     /// The page of docs/operations that says more, e.g. `quorum-lost.md`; may be empty.
     #[prost(string, tag = "5")]
     pub runbook: ::prost::alloc::string::String,
+    /// The members that have the problem. Empty if it is one of the whole cluster.
+    #[prost(uint64, repeated, tag = "6")]
+    pub nodes: ::prost::alloc::vec::Vec<u64>,
 }
 /// Nested message and enum types in `Diagnosis`.
 pub mod diagnosis {

@@ -56,6 +56,13 @@ mod meridian {
     pub mod admin {
         pub mod v1 {
             generated!("meridian.admin.v1");
+
+            impl Diagnosis {
+                /// Names the members that have the problem.
+                pub fn about(self, nodes: &[u64]) -> Self {
+                    Self { nodes: nodes.to_vec(), ..self }
+                }
+            }
         }
         pub mod v2 {
             generated!("meridian.admin.v2");

@@ -9,6 +9,7 @@ pub const PIN_ENDED: &str = "pin/ended";
 pub const PIN_FULL: &str = "pin/full";
 pub const PIN_KEPT: &str = "pin/kept";
 pub const PIN_STOPS: &str = "pin/stops";
+pub const STATSIG_UNKNOWN_ID_LIST: &str = "statsig/unknown-id-list";
 pub const STOP_ENDED: &str = "stop/ended";
 pub const STOP_GUESSED: &str = "stop/guessed";
 pub const STOP_NONE: &str = "stop/none";

@@ -54,11 +54,6 @@ pub fn operator_message(message: &str) -> &str {
     message.split_once(": ").map_or("", |(_, own)| own)
 }
 
-/// Whether a `Changed.effect` says what users get. The others are one word, such as `added`.
-pub fn describes_users(effect: &str) -> bool {
-    effect.contains(' ')
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -3,7 +3,7 @@
 
 import { each, fill, find, make, withCode, write, writeWithCode } from "./dom.js";
 import { drawRing } from "./ring.js";
-import { answers, isPressing, leadership, voters, withRegions } from "./verdict.js";
+import { answers, isPressing, leadership, locatedSubject, voters } from "./verdict.js";
 import { count, list, rate, sentence, several, span } from "./words.js";
 
 const MAX_SOURCES = 12;
@@ -39,7 +39,7 @@ function showFacts(status, leader) {
 /** Leaves out what the page says elsewhere: a hold or a pause has its card, and the table has the silent nodes of a lost quorum. */
 function showProblems({ nodes }, all) {
   const repeated = voters(nodes).isLost ? ["rollouts", "pauses", "leader", "members"] : ["rollouts", "pauses"];
-  const diagnoses = all.filter(({ subject }) => !repeated.includes(subject)).map((it) => ({ ...it, seen: withRegions(it.seen, nodes) }));
+  const diagnoses = all.filter(({ subject }) => !repeated.includes(subject)).map((it) => ({ ...it, subject: locatedSubject(it, nodes) }));
   const warnings = diagnoses.filter((it) => !isPressing(it));
   showDiagnoses(find("problems"), diagnoses.filter(isPressing));
   showDiagnoses(find("warnings"), warnings);

@@ -5,12 +5,9 @@ import { list, several } from "./words.js";
 /**
  * @import {Freshness, Rollout} from "./types.js"
  * @typedef {{id: number, region: string, role: string, is_leader: boolean, healthy: boolean, service: string | null}} Member
- * @typedef {{subject: string, severity: string, seen: string}} Diagnosis
+ * @typedef {{subject: string, severity: string, seen: string, nodes?: number[]}} Diagnosis
  * @typedef {{status: {nodes: Member[], answered_by: number}, now_ms: number, diagnoses: Diagnosis[], freshness: Freshness}} Cluster
  */
-
-/** Nodes, as a diagnosis names them: `node 2, 3`. */
-const NAMED_NODES = /(?<=\bnode )\d+(?:, \d+)*\b/g;
 
 /** A node that does not answer has no service.
  * @type {(node: Member) => boolean} */
@@ -22,17 +19,15 @@ export const isPressing = ({ severity }) => severity === "needs_human";
 /** @type {(nodes: Member[]) => string} */
 const regionsOf = (nodes) => list([...new Set(nodes.map(({ region }) => region))]);
 
-/** @type {(ids: string, nodes: Member[]) => Member[]} */
-const withIds = (ids, nodes) => nodes.filter(({ id }) => ids.split(", ").includes(String(id)));
+/** @type {(diagnosis: Diagnosis, nodes: Member[]) => Member[]} */
+const affected = (diagnosis, nodes) => nodes.filter(({ id }) => diagnosis.nodes?.includes(id));
 
-/** Adds their regions to the nodes in a diagnosis.
- * @type {(seen: string, nodes: Member[]) => string} */
-export function withRegions(seen, nodes) {
-  return seen.replace(NAMED_NODES, (ids) => {
-    const regions = regionsOf(withIds(ids, nodes));
-    return regions ? `${ids} (${regions})` : ids;
-  });
-}
+/** @type {(what: string, regions: string) => string} */
+const located = (what, regions) => (regions ? `${what} in ${regions}` : what);
+
+/** The subject of a diagnosis, with the regions that have the problem.
+ * @type {(diagnosis: Diagnosis, nodes: Member[]) => string} */
+export const locatedSubject = (diagnosis, nodes) => located(diagnosis.subject, regionsOf(affected(diagnosis, nodes)));
 
 /** @param {Member[]} nodes */
 export function voters(nodes) {
@@ -62,13 +57,11 @@ export function verdict({ status: { nodes }, diagnoses, freshness }, rollouts) {
   const { leader, text } = leadership({ nodes });
   if (!leader) return { text, tone: "bad" };
   const problems = diagnoses.filter(isPressing);
-  const troubled = problems.flatMap(({ seen }) => seen.match(NAMED_NODES) ?? []).flatMap((ids) => withIds(ids, nodes));
+  const troubled = problems.flatMap((problem) => affected(problem, nodes));
   const limited = nodes.filter((node) => !node.healthy && !troubled.includes(node));
   const held = rollouts?.filter(({ hold }) => hold) ?? [];
   const rejected = diagnoses.filter(({ subject }) => subject === "rejections");
   const heldIn = new Set(held.flatMap((rollout) => currentRegions(rollout, nodes)));
-  /** @type {(what: string, regions: string) => string} */
-  const located = (what, regions) => (regions ? `${what} in ${regions}` : what);
   const parts = [
     problems.length > 0 && located(several(problems.length, "problem"), regionsOf(troubled)),
     held.length > 0 && located(`${several(held.length, "rollout")} held`, list([...heldIn])),

@@ -145,7 +145,7 @@ pub mod rule {
         STATSIG_NO_CONDITIONS = "statsig/no-conditions";
         STATSIG_OUT_OF_RANGE = "statsig/out-of-range";
         STATSIG_UNKNOWN_CONDITION = "statsig/unknown-condition";
-        STATSIG_UNKNOWN_ID_LIST = "statsig/unknown-id-list";
+        STATSIG_UNKNOWN_ID_LIST = meridian_proto::rule::STATSIG_UNKNOWN_ID_LIST;
         STATSIG_UNKNOWN_KEY = "statsig/unknown-key";
         STATSIG_UNKNOWN_VALUE = "statsig/unknown-value";
         STATSIG_WRONG_TYPE = "statsig/wrong-type";

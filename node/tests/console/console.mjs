@@ -154,7 +154,7 @@ async function testOutage() {
   await row("Regions", leader.region).getByText("no answer").first().waitFor();
   await page.getByRole("status").getByText("leads").waitFor({ state: "attached" });
   await page.getByRole("heading", { level: 1, name: new RegExp(`problems? in .*${leader.region}`) }).waitFor();
-  await sees(`node ${leader.id} (${leader.region})`);
+  await sees(`members in ${leader.region}`);
 
   step("without a majority, a rollout stands still, and both pages say that nothing can be published");
   process.kill(nodes.find(({ id }) => id !== leader.id && id !== follower.id).pid, "SIGKILL");

@@ -75,7 +75,8 @@ test("the headline names the region in trouble, and is well only if all is known
     [{ status: { nodes: [] } }, [], "This node is not in a cluster yet"],
     [{ freshness: { stale: true } }, [], "This node is out of date"],
     [{}, held(2), "1 rollout held in us and ap"],
-    [{ diagnoses: [{ severity: "needs_human", seen: "node 2 is read-only" }] }, held(1), "1 problem in ap, 1 rollout held in eu"],
+    [{ diagnoses: [{ severity: "needs_human", seen: "a disk is read-only", nodes: [2] }] }, held(1), "1 problem in ap, 1 rollout held in eu"],
+    [{ diagnoses: [{ severity: "needs_human", seen: 'key "node 1" is lost' }] }, [], "1 problem"],
   ]) {
     assert.equal(verdict({ ...cluster, ...news }, rollouts).text, expected);
   }

@@ -185,6 +185,7 @@ fn refusal_without_a_majority_names_the_quorum_and_no_leader() {
             Some(cluster.meridian(&stop)).filter(|ran| ran.code != 8)
         });
         let stop = stop.fails(7, &["meridian help quorum-lost"]);
+        assert_eq!(abort["quorum_lost"], true, "{abort}");
         for text in [abort["error"].as_str().unwrap(), &stop] {
             assert!(text.contains("quorum lost: node") && text.contains("reaches 1 of 3 voters"), "{text}");
             assert!(!text.contains("lead") && !text.contains("os error"), "{text}");

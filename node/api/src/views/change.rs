@@ -50,6 +50,8 @@ pub struct Changed {
     pub id: String,
     pub effect: String,
     #[serde(skip)]
+    pub is_added: bool,
+    #[serde(skip)]
     pub is_deleted: bool,
     #[serde(skip_serializing_if = "String::is_empty")]
     pub description: String,
@@ -78,6 +80,7 @@ impl Changed {
     fn new(admin::Changed { id, effect }: admin::Changed, consequence: Consequence) -> Self {
         Self {
             id,
+            is_added: consequence.change == "added",
             is_deleted: consequence.change == "deleted",
             effect,
             description: consequence.description,

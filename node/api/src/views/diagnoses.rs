@@ -33,6 +33,9 @@ pub struct Diagnosis {
     pub advice: String,
     /// Below `docs/operations` or `docs/tasks`; may be empty.
     pub runbook: String,
+    /// The members that have the problem.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub nodes: Vec<u64>,
 }
 
 impl From<Vec<Message>> for Diagnoses {
@@ -53,7 +56,7 @@ impl From<Message> for Diagnosis {
             Severity::Warning => "warning",
             Severity::Ok | Severity::Unspecified => "ok",
         };
-        let Message { subject, severity: _, seen, advice, runbook } = diagnosis;
-        Self { subject, severity, seen, advice, runbook }
+        let Message { subject, severity: _, seen, advice, runbook, nodes } = diagnosis;
+        Self { subject, severity, seen, advice, runbook, nodes }
     }
 }

@@ -179,11 +179,7 @@ class Review {
     const cards = changed.map((it) => {
       const change = this.changes.find(({ id }) => id === it.id);
       const isStopped = Boolean(outcome.stops?.some(({ id }) => id === it.id));
-      return changedCard(it, change, pins, {
-        tool: this.discardButton(change),
-        choice: change && this.valueChoice(it, change),
-        isStopped,
-      });
+      return changedCard(it, change, pins, { tool: this.discardButton(change), choice: change && this.valueChoice(it, change), isStopped });
     });
     const idle = this.changes.filter(({ id }) => !changed.some((it) => it.id === id));
     const idleCards = idle.map((change) =>
@@ -333,7 +329,7 @@ class Review {
     // Other readers can fill the queue of dry runs, and must not keep a stop out.
     const mayPublish = isCheck && status >= 500 && this.changes.every(isStop);
     if (mayPublish) text = `The check is not possible now: ${message}. You can stop without it.`;
-    else if (message.startsWith("quorum lost")) way = h("a", { href: "../runbooks/quorum-lost.md" }, "Runbook");
+    else if (error.quorum_lost) way = h("a", { href: "../runbooks/quorum-lost.md" }, "Runbook");
     else if (!isCheck && status === 503) text = `Try again, or use the console of another node. This one says: ${message}.`;
     else if (cause === "approval-needed" && !this.changes.every(isStop))
       text = `${this.environment.name} needs approvals. ${this.decision.isNow ? "Request one instead of “All regions now”." : "Check again to request one."}`;

@@ -219,6 +219,7 @@ pub(super) fn refused(status: &Status) -> Response {
     let body = json!({
         "error": status.message(), "hint": hint, "reason": details.reason, "findings": findings,
         "fact": fact, "remedies": remedies.collect::<Value>(),
+        "quorum_lost": status.message().starts_with(meridian_client::Error::QUORUM_LOST),
     });
     ([CONNECTION_CLOSE], Refusal::with_body(code, status.message().to_owned(), body)).into_response()
 }

@@ -85,7 +85,7 @@ fn show(diagnoses: Diagnoses, output: Output) -> Result<(), Exit> {
 
 impl View for Diagnoses {
     fn text(&self, _now_ms: u64, to: &mut dyn Write) -> io::Result<()> {
-        for Diagnosis { subject, severity, seen, advice, runbook } in &self.diagnoses {
+        for Diagnosis { subject, severity, seen, advice, runbook, .. } in &self.diagnoses {
             let mark = if *severity == "needs_human" { "NEEDS A HUMAN" } else { severity };
             writeln!(to, "{mark:<13}  {}: {}", clean(subject), clean(seen))?;
             if !advice.is_empty() {
@@ -109,7 +109,7 @@ mod tests {
 
     fn message(severity: Severity, subject: &str, seen: &str, advice: &str, runbook: &str) -> Message {
         let [subject, seen, advice, runbook] = [subject, seen, advice, runbook].map(str::to_owned);
-        Message { subject, severity: severity.into(), seen, advice, runbook }
+        Message { subject, severity: severity.into(), seen, advice, runbook, nodes: Vec::new() }
     }
 
     #[test]

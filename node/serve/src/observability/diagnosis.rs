@@ -105,6 +105,7 @@ impl Subject {
             seen: seen.into(),
             advice: advice.into(),
             runbook: if severity == Severity::Ok { "" } else { runbook }.to_owned(),
+            nodes: Vec::new(),
         }
     }
 }

@@ -28,7 +28,7 @@ fn failures(leader: &NodeStatus) -> Option<Diagnosis> {
         "find the cause in its log at `no backup was taken`, and let every voter write to backup.url. The node tries \
          again within backup.interval_ms, or after a restart",
     );
-    Some(Diagnosis { runbook: "backup-and-damage.md".to_owned(), ..diagnosis })
+    Some(Diagnosis { runbook: "backup-and-damage.md".to_owned(), ..diagnosis.about(&[leader.node_id]) })
 }
 
 /// Says nothing while the first backup is being taken, or if the leader is too old to tell.

@@ -8,6 +8,7 @@ use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 
 use super::facts::ClusterFacts;
 use super::fork_checks::{self, KEEP_IT, may_be_recovered};
+use super::links::Link;
 use super::vote_checks::votes;
 use super::{links, progress_checks, staleness_checks};
 
@@ -55,6 +56,7 @@ fn differences(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             ),
             "take a backup first, from a node of the majority. Then stop the other node, and follow `meridian help replace-a-lost-node`",
         )
+        .about(&digests.into_values().flatten().collect::<Vec<_>>())
     });
     problems_or(described.collect(), || Some(Subject::State.ok("no two nodes differ at the same revision")))
 }
@@ -65,7 +67,7 @@ fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let answers = seen.reports.iter().filter_map(|report| report.status.as_ref().ok());
     let findings =
         answers.filter_map(|NodeStatus { node_id, read_only, snapshot_postponed, spare_room, sync_ms, .. }| {
-            if !read_only.is_empty() {
+            let found = if !read_only.is_empty() {
                 Some(Subject::Disk.needs_human(format!("node {node_id} is read-only: {read_only}"), MEND))
             } else if !snapshot_postponed.is_empty() {
                 let seen = format!("node {node_id} postpones its snapshot: {snapshot_postponed}");
@@ -80,7 +82,8 @@ fn disks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
                 let seen = format!("the disk of node {node_id} is slow: a sync takes {sync_ms} ms");
                 (*sync_ms >= slow_ms)
                     .then(|| Subject::Disk.warning(seen, "give the node a faster disk of its own"))
-            }
+            };
+            Some(found?.about(&[*node_id]))
         });
     findings.collect()
 }
@@ -107,13 +110,15 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     } else if answering < majority
         && let Some(leader) = seen.working_leader().filter(|leader| leader.node_id != here)
     {
-        Subject::Quorum.needs_human(
-            format!(
-                "node {here} reaches only {answering} of {voters} voters, but node {} leads a majority",
-                leader.node_id
-            ),
-            "ask the leader with --endpoints, and let the voters reach each other's peer ports again",
-        )
+        Subject::Quorum
+            .needs_human(
+                format!(
+                    "node {here} reaches only {answering} of {voters} voters, but node {} leads a majority",
+                    leader.node_id
+                ),
+                "ask the leader with --endpoints, and let the voters reach each other's peer ports again",
+            )
+            .about(&[here])
     } else if answering < majority {
         Subject::Quorum.needs_human(
             format!(
@@ -126,6 +131,7 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
                  the runbook"
             ),
         )
+        .about(&silent)
     } else if current <= majority && current < voters {
         let is = if stale.len() == 1 { "is" } else { "are" };
         let facts = [
@@ -141,7 +147,9 @@ fn quorum(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             "start it again, or repair its network if it runs. If it is gone permanently, follow `meridian \
              help replace-a-lost-node`"
         };
-        Subject::Quorum.needs_human(format!("no further voter may be lost: {facts}"), advice)
+        Subject::Quorum
+            .needs_human(format!("no further voter may be lost: {facts}"), advice)
+            .about(&[silent, stale].concat())
     } else {
         let state = if stale.is_empty() { "answer" } else { "are current" };
         Subject::Quorum.ok(format!("{current} of {voters} voters {state}, {majority} are needed to publish"))
@@ -171,11 +179,13 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     const LOOK: &str =
         "see whether a majority of the voters runs, and whether they reach each other's peer listeners";
     let Some(leader) = seen.leader else {
-        let seen = match links::broken(seen).into_iter().find(|link| Some(link.far) == seen.leader_id()) {
-            Some(link) => format!("node {} leads, but node {} does not reach it", link.far, link.near),
-            None => "no node leads: nothing can be published until one is elected".to_owned(),
-        };
-        return vec![Subject::Leader.needs_human(seen, LOOK)];
+        return vec![match links::broken(seen).into_iter().find(|link| Some(link.far) == seen.leader_id()) {
+            Some(Link { near, far }) => Subject::Leader
+                .needs_human(format!("node {far} leads, but node {near} does not reach it"), LOOK)
+                .about(&[far, near]),
+            None => Subject::Leader
+                .needs_human("no node leads: nothing can be published until one is elected", LOOK),
+        }];
     };
     let id = leader.node_id;
     vec![if let Some(age) = seen.without_majority_for(leader) {
@@ -183,14 +193,18 @@ fn leadership(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             "node {id} calls itself the leader, but no majority has answered it for {} s: nothing can be published",
             age.as_secs()
         );
-        Subject::Leader.needs_human(seen, LOOK)
+        Subject::Leader.needs_human(seen, LOOK).about(&[id])
     } else if let Some(stall) = progress_checks::stall(leader) {
         stall
     } else if seen.drained.contains(&id) {
-        Subject::Leader.needs_human(
-            format!("node {id} is drained and leads all the same: no voter that is in service can take over"),
-            "put a voter back into service, `meridian undrain NODE`, before this node is stopped",
-        )
+        Subject::Leader
+            .needs_human(
+                format!(
+                    "node {id} is drained and leads all the same: no voter that is in service can take over"
+                ),
+                "put a voter back into service, `meridian undrain NODE`, before this node is stopped",
+            )
+            .about(&[id])
     } else {
         Subject::Leader.ok(format!("node {id} leads in term {}", leader.term))
     }]
@@ -221,6 +235,7 @@ fn clocks(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
             HARMFUL_CLOCK_SKEW_MS.. => Subject::Clocks.needs_human(seen, advice),
             _ => Subject::Clocks.warning(seen, advice),
         }
+        .about(&[*node_id])
     });
     problems_or(findings.collect(), || {
         let most = ahead.iter().map(|(_, ahead_ms)| ahead_ms.unsigned_abs()).max()?;

@@ -22,7 +22,7 @@ pub(super) fn rivals(reports: &[NodeReport]) -> Vec<Diagnosis> {
         let advice = "decide which history to keep, and stop the nodes of the other one. Keep their disks";
         Diagnosis {
             runbook: "alerts/MeridianTwoHistories.md".to_owned(),
-            ..Subject::State.needs_human(seen, advice)
+            ..Subject::State.needs_human(seen, advice).about(&[*node_id])
         }
     };
     by_id.into_values().map(describe).collect()
@@ -35,7 +35,7 @@ pub(super) fn lost_entries(reports: &[NodeReport]) -> Vec<Diagnosis> {
         let advice = "never start a node from an image of its disk. If it was none, replace the disk, which loses synced writes";
         Diagnosis {
             runbook: "alerts/MeridianEntriesLost.md".to_owned(),
-            ..Subject::State.warning(seen, advice)
+            ..Subject::State.warning(seen, advice).about(&[*id])
         }
     };
     voters.into_iter().map(describe).collect()

@@ -50,7 +50,7 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
         } else {
             String::new()
         };
-        Some(match &report.status {
+        let found = match &report.status {
             Err(problem) if may_be_recovered(reports, id) => {
                 Subject::Members.needs_human(format!("node {id}: {problem}"), KEEP_IT)
             }
@@ -71,7 +71,8 @@ fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
                 "wait; if this does not change for minutes, look at its log",
             ),
             Ok(_) => return None,
-        })
+        };
+        Some(found.about(&[id]))
     });
     problems_or(findings.collect(), || {
         let is_well = |report: &NodeReport| report.status.as_ref().is_ok_and(|it| is_current(it, freshness));
@@ -124,6 +125,8 @@ mod tests {
             let told: Vec<_> =
                 found.iter().map(|it| (it.subject.as_str(), it.severity(), it.seen.as_str())).collect();
             assert_eq!(told, expected);
+            let is_of_member = |it: &&Diagnosis| it.subject == "members" && it.severity() != Ok;
+            assert!(found.iter().filter(is_of_member).all(|it| it.nodes == [2]), "{found:?}");
         };
         let everywhere = ("versions", Ok, "1 everywhere");
         let ready = ("members", Ok, "all 2 answer, and are ready");

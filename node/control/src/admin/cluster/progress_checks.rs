@@ -30,7 +30,8 @@ pub(super) fn stall(leader: &NodeStatus) -> Option<Diagnosis> {
     };
     Some(
         Subject::Leader
-            .needs_human(format!("node {} leads, but {cause}: changes can fail", leader.node_id), advice),
+            .needs_human(format!("node {} leads, but {cause}: changes can fail", leader.node_id), advice)
+            .about(&[leader.node_id]),
     )
 }
 

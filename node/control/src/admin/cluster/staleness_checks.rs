@@ -11,7 +11,8 @@ use super::links::{self, Link};
 
 pub(super) fn diagnoses(seen: &ClusterFacts<'_>) -> Vec<Diagnosis> {
     let left_behind = seen.answers().filter(|(_, status)| seen.is_left_behind(status));
-    let mut findings: Vec<_> = left_behind.map(|(_, status)| stale(status)).collect();
+    let mut findings: Vec<_> =
+        left_behind.map(|(_, status)| stale(status).about(&[status.node_id])).collect();
     findings.extend(links::broken(seen).into_iter().map(|link| broken_link(seen, link)));
     problems_or(findings, || {
         let current = seen.answers().filter(|(_, status)| is_current(status, seen.freshness)).count();
@@ -55,7 +56,9 @@ fn broken_link(seen: &ClusterFacts<'_>, Link { near, far }: Link) -> Diagnosis {
     if let Some(leader) = seen.leader_id().filter(|leader| ![near, far].contains(leader)) {
         text += &format!("; keep node {leader} as the leader, because neither of the two can lead the other");
     }
-    Subject::Staleness.needs_human(text, "let the two nodes reach each other's peer ports again")
+    Subject::Staleness
+        .needs_human(text, "let the two nodes reach each other's peer ports again")
+        .about(&[near, far])
 }
 
 #[cfg(test)]

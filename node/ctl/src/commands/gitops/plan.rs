@@ -359,7 +359,7 @@ impl Plan {
                 result => planned = result?,
             }
         }
-        let mut change = match planned {
+        let change = match planned {
             Planned::Release(change) => *change,
             Planned::Unchanged { stops } => {
                 self.unchanged += 1;
@@ -369,11 +369,6 @@ impl Plan {
                 return Ok(());
             }
         };
-        for list in self.lists.iter().filter(|list| list.environment() == name) {
-            // The same plan creates this list.
-            let missing = format!("list {:?} does not exist", list.name().name);
-            change.warnings.retain(|warning| !warning.contains(&missing));
-        }
         self.changes.push(change);
         Ok(())
     }

@@ -310,7 +310,14 @@ pub(super) async fn dry_run(
             Err(error) => return Err(error),
         }
     };
-    response.warnings.retain(|finding| !candidate.lists.contains(&finding.path));
+    // The same plan writes these lists first. A finding about a missing list has only the path of the condition.
+    for id in &candidate.lists {
+        let quoted = format!("{:?}", id.trim_start_matches("list/"));
+        response.warnings.retain(|it| match it.rule.as_str() {
+            rule::STATSIG_UNKNOWN_ID_LIST => !it.message.contains(&quoted),
+            _ => it.path != *id,
+        });
+    }
     let mut stops = Stop::all_of(&response);
     if options.again {
         let undone = response.pins.iter().filter(|met| met.effect() == PinEffect::Undone);

@@ -263,23 +263,23 @@ fn line(changed: &Changed, asked: Option<&str>) -> String {
         (Some(state), _) if !changed.is_deleted => format!("{id} is {state}, {effect}"),
         (Some(_), _) => format!("{id} is deleted, because it existed only for its kill switch"),
         (None, Some(state)) => format!("{id} is changed and switched {state}, {effect}"),
-        (None, None) if released_texts::describes_users(effect) => format!("{id} is changed, {effect}"),
-        (None, None) => format!("{id} is {effect}"),
+        (None, None) if changed.is_added => format!("{id} is added"),
+        (None, None) if changed.is_deleted => format!("{id} is deleted"),
+        (None, None) => format!("{id} is changed"),
     }
 }
 
 /// Who gets what, and which other objects the change reaches.
 fn words(changed: &Changed) -> Vec<String> {
     const MAX_NAMED: usize = 10;
-    let Changed { id, before, after, elsewhere, dependents, .. } = changed;
+    let Changed { id, description, before, after, elsewhere, dependents, .. } = changed;
     let sides = |before: &String, after: &String| {
         let sides =
             [("before:", before), ("after: ", after)].into_iter().filter(|(_, words)| !words.is_empty());
         sides.map(|(side, words)| format!("  {id} {side} {words}")).collect::<Vec<_>>()
     };
-    let is_described =
-        changed.description.trim_end_matches(" (on)").ends_with(&format!(" {before} → {after}"))
-            || changed.description.ends_with(&format!(": added for {after}"));
+    // The description is printed too, so they would only repeat it.
+    let is_described = description.contains(before) && description.contains(after);
     let mut lines = if is_described && elsewhere.is_none() { Vec::new() } else { sides(before, after) };
     if let Some(elsewhere) = elsewhere {
         if !lines.is_empty() {
@@ -405,4 +405,32 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
         format!("published {at} version {version} ({summary}): {long}{when}")
     };
     [first].into_iter().chain(effects.iter().map(|effect| format!("  {effect}"))).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_client::proto::admin;
+    use meridian_client::proto::admin_v2::{Consequence, WriteRequest, WriteResponse};
+
+    use super::*;
+
+    #[test]
+    fn lines_do_not_depend_on_the_leaders_wording() {
+        for (change, description, expected_line, expected_sides) in [
+            ("set", "a: from 10 % to 50 %", "gate/a is changed", 0),
+            ("set", "a: more users", "gate/a is changed", 2),
+            ("added", "", "gate/a is added", 2),
+            ("deleted", "", "gate/a is deleted", 2),
+        ] {
+            let mut consequence = Consequence::default();
+            [consequence.change, consequence.description, consequence.before, consequence.after] =
+                [change, description, "10 %", "50 %"].map(str::to_owned);
+            let mut response = WriteResponse::default();
+            response.changed = vec![admin::Changed { id: "gate/a".into(), effect: "any words".into() }];
+            response.consequences = vec![consequence];
+            let changed = &ChangedObjects::new(&WriteRequest::default(), response).changed[0];
+            assert_eq!(line(changed, None), expected_line);
+            assert_eq!(words(changed).len(), expected_sides, "{description}");
+        }
+    }
 }

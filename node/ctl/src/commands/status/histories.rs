@@ -23,6 +23,7 @@ pub(crate) async fn cluster_status(client: &Client) -> Result<ClusterStatusRespo
         advice: "unless the recovery was a mistake, stop the nodes of the earlier history. Keep their disks"
             .to_owned(),
         runbook: "alerts/MeridianTwoHistories.md".to_owned(),
+        nodes: Vec::new(),
     };
     status.diagnoses.insert(0, diagnosis);
     Ok(status)

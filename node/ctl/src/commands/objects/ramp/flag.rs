@@ -5,7 +5,7 @@ use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Edit, Objects, ed
 use meridian_client::{Client, Error};
 use serde_json::Value;
 
-use super::share::{NO_SAFE_VALUE, OTHER_SAFE_VALUE, SEVERAL_PARTS, Share, Users};
+use super::share::{Share, ShareError, Users};
 use crate::commands::environments;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -115,16 +115,16 @@ impl Flag {
     pub(super) fn share(&self, at: &EnvironmentName) -> Result<Share, CommandError> {
         Share::of(&self.rules, self.users).map_err(|why| {
             let (id, word) = (&self.id, shell_word(&self.id));
-            let edit = if [NO_SAFE_VALUE, OTHER_SAFE_VALUE].contains(&why) {
-                format!("declare the old value with `meridian flag value {at} {word} --safe-value VALUE`")
-            } else if why == SEVERAL_PARTS {
-                format!(
+            let edit = match why {
+                ShareError::NoSafeValue | ShareError::OtherSafeValue => {
+                    format!("declare the old value with `meridian flag value {at} {word} --safe-value VALUE`")
+                }
+                ShareError::SeveralParts => format!(
                     "name the percentage of each variant in `meridian flag rule add {at} {word} --split VARIANT=PERCENT,…`, with the conditions of the rule"
-                )
-            } else {
-                format!(
+                ),
+                ShareError::NoDefault | ShareError::Other(_) => format!(
                     "repeat the conditions of one rule in `meridian flag rule add {at} {word} --share PERCENT`, or edit it on the flags page"
-                )
+                ),
             };
             if self.users == Users::EveryoneElse {
                 let edit = match Share::of(&self.rules, Users::OfRule) {

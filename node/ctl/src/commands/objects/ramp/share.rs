@@ -26,6 +26,21 @@ pub(in crate::commands::objects) enum Users {
     EveryoneElse,
 }
 
+/// Why a flag has no percentage that a ramp could move. The text continues "because".
+#[derive(Debug, thiserror::Error)]
+pub(super) enum ShareError {
+    #[error("it has no default for the other users")]
+    NoDefault,
+    #[error("no meridianSafeValue says which of its values is the new one")]
+    NoSafeValue,
+    #[error("neither of its two values is the safe one, so it is unclear which is the new one")]
+    OtherSafeValue,
+    #[error("its rule splits the users into more than two groups")]
+    SeveralParts,
+    #[error("{0}")]
+    Other(&'static str),
+}
+
 pub(super) struct Share {
     flag: Value,
     /// The last rule.
@@ -37,13 +52,14 @@ pub(super) struct Share {
 }
 
 impl Share {
-    /// The error continues "because".
-    pub(super) fn of(rules: &Value, users: Users) -> Result<Self, &'static str> {
+    pub(super) fn of(rules: &Value, users: Users) -> Result<Self, ShareError> {
         if rules["kind"] != "flag" {
-            return Err("it is not a flag with rules, which the formats statsig, flagd and unleash have");
+            return Err(ShareError::Other(
+                "it is not a flag with rules, which the formats statsig, flagd and unleash have",
+            ));
         }
         if items(&rules["rules"]).iter().any(|rule| !rule["group_share"].is_null()) {
-            return Err("it is an experiment");
+            return Err(ShareError::Other("it is an experiment"));
         }
         let mut rules = rules.clone();
         add_safe_variant(&mut rules);
@@ -57,23 +73,25 @@ impl Share {
         let position = all.len() - 1;
         let rule = &all[position];
         if !rule["custom"].is_null() {
-            return Err("its last rule is a custom one");
+            return Err(ShareError::Other("its last rule is a custom one"));
         } else if position > 0 && all.iter().position(|it| !has_condition(it)) != Some(position) {
-            return Err("it has several rules, and the last one is not the one for all other users");
+            return Err(ShareError::Other(
+                "it has several rules, and the last one is not the one for all other users",
+            ));
         }
         let other = match items(&rule["also"]) {
             [] => &flag["otherwise"],
             [part] if rest(percent_of(part)) == percent_of(rule) => &part["gives"],
-            _ => return Err(SEVERAL_PARTS),
+            _ => return Err(ShareError::SeveralParts),
         };
         let (first, second) =
-            value_of(&flag, &rule["gives"]).zip(value_of(&flag, other)).ok_or(NO_DEFAULT)?;
+            value_of(&flag, &rule["gives"]).zip(value_of(&flag, other)).ok_or(ShareError::NoDefault)?;
         if first == second {
-            return Err("its rule gives what all other users get");
+            return Err(ShareError::Other("its rule gives what all other users get"));
         }
-        let unlaunched = &unlaunched_variant(&flag).ok_or(NO_SAFE_VALUE)?["value"];
+        let unlaunched = &unlaunched_variant(&flag).ok_or(ShareError::NoSafeValue)?["value"];
         if unlaunched != first && unlaunched != second {
-            return Err(OTHER_SAFE_VALUE);
+            return Err(ShareError::OtherSafeValue);
         }
         let is_reversed = unlaunched == first;
         let launched = if is_reversed { second } else { first }.to_owned();
@@ -128,12 +146,6 @@ impl Share {
     }
 }
 
-const NO_DEFAULT: &str = "it has no default for the other users";
-pub(super) const NO_SAFE_VALUE: &str = "no meridianSafeValue says which of its values is the new one";
-pub(super) const OTHER_SAFE_VALUE: &str =
-    "neither of its two values is the safe one, so it is unclear which is the new one";
-pub(super) const SEVERAL_PARTS: &str = "its rule splits the users into more than two groups";
-
 /// A Statsig config lists only the values that it serves, and its safe value need not be among them.
 fn add_safe_variant(flag: &mut Value) {
     if flag["safe_value"].as_str().is_some_and(|json| json.starts_with('{'))
@@ -160,9 +172,9 @@ fn take_lists(flag: &mut Value) -> Vec<Value> {
 }
 
 /// Turns the default of a flag without rules into a rule at 0 % or 100 %.
-fn with_first_rule(rules: &Value) -> Result<Value, &'static str> {
+fn with_first_rule(rules: &Value) -> Result<Value, ShareError> {
     let Sides { launched, unlaunched } = Sides::of(rules)?;
-    let default = value_of(rules, &rules["otherwise"]).ok_or(NO_DEFAULT)?;
+    let default = value_of(rules, &rules["otherwise"]).ok_or(ShareError::NoDefault)?;
     let share = if launched["value"] == default { 100 } else { 0 };
     let mut flag = rules.clone();
     flag["rules"] = json!([{ "share": share, "gives": launched["name"] }]);
@@ -171,15 +183,18 @@ fn with_first_rule(rules: &Value) -> Result<Value, &'static str> {
 }
 
 /// Adds a last rule without users, unless the flag ends with a rule for everyone else.
-fn with_rule_for_everyone_else(rules: &Value) -> Result<Value, &'static str> {
+fn with_rule_for_everyone_else(rules: &Value) -> Result<Value, ShareError> {
     let mut all = items(&rules["rules"]).to_vec();
     // These are the features of Unleash, whose SDKs enable a feature if any strategy passes.
     let can_exclude = !rules["id"].as_str().is_some_and(|id| id.starts_with("feature/"));
-    all.iter().filter(|rule| has_condition(rule)).try_for_each(|rule| must_be_plain(rule, can_exclude))?;
+    all.iter()
+        .filter(|rule| has_condition(rule))
+        .try_for_each(|rule| must_be_plain(rule, can_exclude))
+        .map_err(ShareError::Other)?;
     if all.last().is_some_and(has_condition) {
         let Sides { launched, unlaunched } = Sides::of(rules)?;
         // The default stays, because the earlier rules may rely on it. So the new rule gives the other value.
-        let default = value_of(rules, &rules["otherwise"]).ok_or(NO_DEFAULT)?;
+        let default = value_of(rules, &rules["otherwise"]).ok_or(ShareError::NoDefault)?;
         let gives = if launched["value"] == default { unlaunched } else { launched };
         all.push(json!({ "share": 0, "gives": gives["name"] }));
     }
@@ -217,8 +232,8 @@ struct Sides<'a> {
 }
 
 impl<'a> Sides<'a> {
-    fn of(flag: &'a Value) -> Result<Self, &'static str> {
-        let unlaunched = unlaunched_variant(flag).ok_or(NO_SAFE_VALUE)?;
+    fn of(flag: &'a Value) -> Result<Self, ShareError> {
+        let unlaunched = unlaunched_variant(flag).ok_or(ShareError::NoSafeValue)?;
         let others = || items(&flag["variants"]).iter().filter(|it| it["value"] != unlaunched["value"]);
         let is_served = |variant: &&Value| {
             flag["otherwise"] == variant["name"]
@@ -232,7 +247,9 @@ impl<'a> Sides<'a> {
             Some(&launched) if candidates.iter().all(|it| it["value"] == launched["value"]) => {
                 Ok(Self { launched, unlaunched })
             }
-            _ => Err("its rules do not name exactly one value to launch beside the safe one"),
+            _ => Err(ShareError::Other(
+                "its rules do not name exactly one value to launch beside the safe one",
+            )),
         }
     }
 }

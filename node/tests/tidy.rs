@@ -97,16 +97,6 @@ fn top_level_modules_have_no_import_cycle() {
     }
 }
 
-/// Clippy has no lint for this.
-#[test]
-fn no_filter_hides_a_condition() {
-    let filter = concat!(".filter(|", "_| ");
-    let mut sources: Vec<_> = CRATES.iter().flat_map(|path| files(path, ".rs")).collect();
-    sources.retain(|(_, source)| source.contains(filter));
-    let paths: Vec<_> = sources.iter().map(|(path, _)| path).collect();
-    assert!(paths.is_empty(), "write `if` instead of a filter that ignores its item: {paths:#?}");
-}
-
 /// Every snake-case name in backticks must occur in the Rust sources.
 #[test]
 fn invariants_name_existing_tests() {

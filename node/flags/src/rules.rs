@@ -110,7 +110,10 @@ pub fn brief(index: &Index, id: &str) -> Option<Brief> {
 /// What all users get from a flag, in words. `None` if users may differ.
 pub fn only_value(index: &Index, id: &str) -> Option<String> {
     let Some(flag) = read(index, id) else {
-        let is_on = index.get(id).filter(|_object| index.format() == Format::Json)?.enabled?;
+        if index.format() != Format::Json {
+            return None;
+        }
+        let is_on = index.get(id)?.enabled?;
         return Some(if is_on { "on" } else { "off" }.to_owned());
     };
     let mut rules =

@@ -79,7 +79,10 @@ impl Schema {
         let judge = self.judge();
         let mut failing = values(new, id);
         failing.retain(|it| !judge(&it.value).is_empty());
-        let before = old.filter(|_old| !failing.is_empty()).map(|old| values(old, id)).unwrap_or_default();
+        let before = match old {
+            Some(old) if !failing.is_empty() => values(old, id),
+            Some(_) | None => Vec::new(),
+        };
         let texts: HashSet<_> = before.iter().map(|it| it.value.to_string()).collect();
         let changed = failing.iter().filter(|it| !texts.contains(&it.value.to_string()));
         let mut found: Vec<_> =

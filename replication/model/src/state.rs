@@ -423,7 +423,9 @@ impl State {
 
     fn remember(&mut self, mut request: Remembered, changes: &mut Changes) {
         let has_shares = self.directory.has_shares();
-        request.project.take_if(|_| !has_shares);
+        if !has_shares {
+            request.project = None;
+        }
         let row = wire::request_row(&request);
         let sequence = self.requests.push(request);
         self.write_row(RowKey::Request(sequence), None, Some(row), changes);

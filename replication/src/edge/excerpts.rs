@@ -103,7 +103,7 @@ impl Change {
                 Chunk::Remove(key) => Row { key: key.encode().into(), body: None },
             }));
         }
-        message.position = self.position.take_if(|_| self.chunks.is_empty());
+        message.position = if self.chunks.is_empty() { self.position.take() } else { None };
         (message, document)
     }
 }

@@ -140,7 +140,7 @@ pub(super) fn excluded<'a>(grammar: &Grammar, flag: &'a Flag, counts: impl Fn(&R
 pub(super) fn listed<'a>(grammar: &Grammar, rule: &'a Rule) -> Option<&'a [String]> {
     let [only] = &rule.conditions[..] else { return None };
     let is_whole = rule.custom.is_none() && rule.share == 100.0 && rule.also.is_empty() && rule.by.is_none();
-    ids(grammar, only, Operator::IsOneOf).filter(|_ids| is_whole)
+    if is_whole { ids(grammar, only, Operator::IsOneOf) } else { None }
 }
 
 fn any_rule_admits(grammar: &Grammar, flag: &Flag) -> bool {

@@ -81,7 +81,9 @@ impl Names {
             lookups.entry(id).or_default();
         }
         lookups.retain(|id, _| matches!(Subject::parse(id), Some(Subject::Object(_))));
-        if let Some(key) = key.filter(|_key| !lookups.is_empty()) {
+        if let Some(key) = key
+            && !lookups.is_empty()
+        {
             self.note(environment, Subject::Reports(key));
         }
         if let Some(key) = key

@@ -58,7 +58,9 @@ impl Wire {
                     if packet.len() == self.packet_bytes {
                         bulk_bytes += packet.len();
                     }
-                    free_at += stall.take_if(|_| self.time_of(bulk_bytes) > STALL_AFTER).unwrap_or_default();
+                    if self.time_of(bulk_bytes) > STALL_AFTER {
+                        free_at += stall.take().unwrap_or_default();
+                    }
                     free_at += self.time_of(packet.len());
                     packets.send((free_at + self.delay, packet.to_vec())).unwrap();
                 }

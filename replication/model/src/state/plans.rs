@@ -124,8 +124,8 @@ impl State {
             }
             PendingChange::Pass { number, steps_done, has_baked } => {
                 let mut change = find(number)?;
-                if let Some(ramp) =
-                    change.plan.ramp.as_mut().filter(|_ramp| change.plan.steps_done == steps_done)
+                if change.plan.steps_done == steps_done
+                    && let Some(ramp) = &mut change.plan.ramp
                 {
                     let has_baked = has_baked && ramp.bake_left_s(self.directory.ticks) == Some(0);
                     ramp.pass = Some(Pass { time_ms: self.directory.now_ms(), has_baked });

@@ -61,7 +61,7 @@ pub(super) async fn at(caller: &Caller, at: &EnvironmentRef, time_ms: u64) -> Re
     let work = move || -> Result<_, ObjectError> {
         for (change, steps) in due {
             let ids: Vec<_> = change.objects.iter().map(|object| object.id.clone()).collect();
-            let closing = change.objects.first().filter(|_first| change.plan.is_closing());
+            let closing = if change.plan.is_closing() { change.objects.first() } else { None };
             let closing = closing.map(|it| Step { start: change.plan.start, change: it.change.clone() });
             let later: Vec<_> =
                 closing.into_iter().chain(change.plan.later[..steps - 1].iter().cloned()).collect();

@@ -97,9 +97,9 @@ async fn check_token(client: &Client, ramp: &Ramp, flag: &Flag, start: &Start) -
     let tried = dry_run(client, ramp, start.request(ramp, flag)).await?;
     let (bake_ms, stages_ms) = (ramp.bake.map_or(0, millis), tried.schedule.map_or(0, |it| it.blocks_for_ms));
     let needed_ms = bake_ms + (bake_ms + stages_ms) * start.steps.len() as u64;
-    let expires_at_ms = operator.base.and_then(|token| token.expires_at_ms).filter(|_ms| ramp.run.is_some());
+    let expires_at_ms = operator.base.and_then(|token| token.expires_at_ms);
     match expires_at_ms.map(|at_ms| at_ms.saturating_sub(now_ms())) {
-        Some(left_ms) if left_ms <= needed_ms => {
+        Some(left_ms) if ramp.run.is_some() && left_ms <= needed_ms => {
             let text =
                 format!("it takes {}, and the token expires in {}", time_left(needed_ms), time_left(left_ms));
             Err(CommandError::new(Kind::NotAllowed, text)

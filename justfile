@@ -33,9 +33,10 @@ dev *ARGS:
 verify: && deny scripts workflows
     cargo fmt --all --check
     cargo clippy --workspace --all-targets --locked -- -D warnings
-    cargo clippy --workspace --test e2e --locked -- -D warnings
-    cargo test --workspace --locked
-    cargo test --workspace --locked --test e2e
+    cargo clippy --workspace --test e2e --test bounds --locked -- -D warnings
+    cargo test --workspace --locked --lib --bins --tests
+    cargo test --workspace --locked --doc
+    cargo test --workspace --locked --test e2e --test bounds
 
 # Run what every change must pass, or the named parts. CONTRIBUTING.md lists them.
 [group("develop")]
@@ -46,7 +47,7 @@ ci *PARTS:
 [group("develop")]
 fix:
     cargo clippy --workspace --all-targets --fix --allow-dirty --allow-staged
-    cargo clippy --workspace --test e2e --fix --allow-dirty --allow-staged
+    cargo clippy --workspace --test e2e --test bounds --fix --allow-dirty --allow-staged
     cargo fmt --all
 
 # Check dependency rules, licences and sources. Needs cargo-deny.

@@ -1,4 +1,4 @@
-//! Generates the binary seeds. After a format change, run `cargo test -- --ignored make_binary_seeds`.
+//! Generates the binary seeds. After a format change, run `cargo test --workspace --lib make_binary_seeds -- --ignored`.
 
 use std::fs;
 use std::path::Path;

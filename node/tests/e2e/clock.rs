@@ -85,7 +85,6 @@ fn expired_key_and_token_work_again_when_reinstated() {
     let cluster = ManualCluster::new(1).start();
     let node = &cluster.nodes[0];
     cluster.meridian(&["expired", "reinstate", "0123456789abcdef"]).fails(3, &["meridian expired list"]);
-    assert!(!cluster.meridian(&["journal"]).ok().contains("state version"));
     cluster.seed_release("1");
     let [(key_id, key), (token_id, token)] = key_and_token(&cluster);
     cluster.meridian(&["key", "rotate", &key_id, "--overlap", "1s"]).ok();

@@ -236,17 +236,3 @@ fn deletion_reaches_edges_and_survives_a_restore() {
         .says(&[&format!("versions continue at {}", restored["continuation"]["next_version"])]);
     run(&cluster, "audit verify").ok();
 }
-
-#[test]
-fn deletion_below_state_version_4_is_refused() {
-    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "3")]);
-    cluster.seed_release("1");
-    run(&cluster, "env delete shop/live --output json").fails(1, &["upgrade-needed"]);
-    run(&cluster, "env undelete shop/live").fails(1, &["is not deleted"]);
-    let files = tempfile::tempdir().unwrap();
-    fs::create_dir(files.path().join("shop")).unwrap();
-    fs::write(files.path().join("shop/new.json"), "1").unwrap();
-    cluster
-        .meridian(&["apply", files.path().to_str().unwrap(), "--prune", "shop/live"])
-        .fails(1, &["`meridian upgrade finish`", "nothing was changed"]);
-}

@@ -154,7 +154,6 @@ fn advice_leads_a_new_region_into_a_placement_and_out_of_it() {
 #[test]
 fn first_day_files_add_no_node_and_revive_no_token() {
     let mut shell = Shell::founded();
-    // It brings the state version that remembers tokens.
     shell.follow("meridian project create shop");
     let retired = shell.variables[1].1.clone();
     eventually("the first backup", SOON, || {

@@ -22,27 +22,16 @@ fn document(version: u64) -> String {
 }
 
 #[test]
-fn finished_upgrade_turns_old_releases_into_patches() {
-    let mut cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "5")]);
-    cluster.seed_release(&document(1));
+fn old_releases_are_stored_as_patches() {
+    let mut cluster = ManualCluster::seeded(1, &document(1));
     for version in 2..=20 {
         cluster.publish(&document(version)).ok();
     }
     let dir = tempfile::tempdir().unwrap();
-    let backup = |cluster: &ManualCluster, name: &str| {
-        let path = dir.path().join(name);
-        run(cluster, &format!("backup {}", path.display()));
-        fs::read(path).unwrap()
-    };
-    let whole = backup(&cluster, "whole");
-    assert_eq!(whole[8..12], 1_u32.to_be_bytes(), "the release before can still read it");
-
-    cluster.nodes[0].stop();
-    cluster.nodes[0].start_ready();
-    run(&cluster, "upgrade finish");
-    let snapshot_bytes = || cluster.nodes[0].metric("meridian_snapshot_bytes").unwrap();
-    until("the node converts its history by itself", || snapshot_bytes() < whole.len() as f64 / 10.0);
-    assert_eq!(backup(&cluster, "patches")[8..12], 2_u32.to_be_bytes());
+    let backup = dir.path().join("backup");
+    run(&cluster, &format!("backup {}", backup.display()));
+    let size_bytes = fs::read(backup).unwrap().len();
+    assert!(size_bytes < 2 * document(1).len(), "{size_bytes}");
 
     cluster.nodes[0].kill();
     cluster.nodes[0].start_ready();

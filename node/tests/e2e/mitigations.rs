@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::{Fixture, ManualCluster, http_post_with, patient_client, until};
+use crate::support::{Fixture, http_post_with, patient_client, until};
 
 const FLAGS: &str = r#"{"cart":true,"search":false,"limit":1}"#;
 
@@ -81,14 +81,4 @@ fn mirror_withdraws_a_launch_that_its_source_takes_back() {
     poll([30, 0], [30, 0], 6);
     // This rollout also has a mitigation, so it goes on.
     poll([0, 0], [10, 0], 6);
-}
-
-#[test]
-fn default_policy_is_set_below_state_version_7_and_stops_skip_its_stages() {
-    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "6")]);
-    let run = |line: &str| cluster.meridian(&line.split(' ').collect::<Vec<_>>());
-    cluster.seed_release(FLAGS);
-    run("rollout policy set default --bake 1h").ok();
-    run("flag stop shop/live cart").ok();
-    run("rollout abort shop/live --reason none").fails(1, &["no running rollout"]);
 }

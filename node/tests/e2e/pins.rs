@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{Fixture, ManualCluster, Team};
+use super::support::{Fixture, Team};
 
 const KILL: &str = "flag disable ENV cart --now --reason INC-812";
 const NO_PINS: [&str; 0] = [];
@@ -246,27 +246,6 @@ fn flag_history_finds_each_flag_of_a_large_change() {
 
     let releases = team.ann.json("history ENV")["releases"].take();
     assert_eq!((&releases[1]["changed_total"], &releases[3]["origin"]), (&json!(80), &json!("publish")));
-}
-
-#[test]
-fn doctor_says_that_pins_are_off_below_state_version_4() {
-    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "3")]);
-    let empty = cluster.meridian(&["doctor"]);
-    assert!(!empty.stdout.contains("pins"), "{empty:#?}");
-    cluster.seed_release("1");
-    let doctor = cluster.meridian(&["doctor"]);
-    assert!(doctor.stdout.contains("pins are off") && doctor.stdout.contains("meridian upgrade finish"));
-    assert_eq!(doctor.code, empty.code);
-    cluster.meridian(&["pin", "list"]).says(&["pins are off"]);
-    cluster.meridian(&["rollback", "shop/live", "--keep-pins"]).fails(1, &["meridian upgrade finish"]);
-}
-
-#[test]
-fn doctor_names_the_last_step_of_an_upgrade_from_state_version_4() {
-    let cluster = ManualCluster::new(1).start_with(&[("MERIDIAN_MAX_STATE_VERSION", "4")]);
-    cluster.seed_release("1");
-    let doctor = cluster.meridian(&["doctor"]).stdout;
-    assert!(doctor.contains("at state version 4") && doctor.contains("meridian upgrade finish"), "{doctor}");
 }
 
 #[test]

@@ -1,4 +1,4 @@
-//! The format `text`. `node/tests/text` has a real nginx, and `node/tests/mixed` the programs of an older release.
+//! The format `text`. `node/tests/text` has a real nginx.
 
 use std::fs;
 use std::io::{BufRead as _, BufReader, Write as _};

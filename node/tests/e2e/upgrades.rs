@@ -9,8 +9,7 @@ use meridian_proto::formats::STATE;
 use serde_json::{Value, json};
 use sha2::{Digest as _, Sha256};
 
-use super::hints::advised;
-use super::support::{CommandOutput, Fixture, ManualCluster, file};
+use super::support::{CommandOutput, Fixture, ManualCluster, meridian};
 
 const MAX_STATE_VERSION: &str = "MERIDIAN_MAX_STATE_VERSION";
 
@@ -29,72 +28,42 @@ fn roll(cluster: &mut ManualCluster) {
 }
 
 #[test]
-fn new_cluster_beside_a_member_of_state_version_5_has_stops() {
+fn member_holds_a_new_cluster_at_its_state_version() {
     let mut cluster = ManualCluster::new(3);
     cluster.nodes[0].start();
     cluster.nodes[1].start();
-    cluster.nodes[2].start_with(&[(MAX_STATE_VERSION, "5")]);
+    cluster.nodes[2].start_with(&[(MAX_STATE_VERSION, "9")]);
     run(&cluster, "status --wait healthy").ok();
     run(&cluster, "project create shop").ok();
     cluster.wait_equal();
-    assert_eq!(state_version(&cluster), 5);
+    assert_eq!(state_version(&cluster), 9);
 }
 
 #[test]
-fn only_project_of_an_existing_cluster_raises_nothing() {
-    let mut cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "5")]);
-    for line in ["project create trial", "project delete trial", "project purge trial"] {
-        run(&cluster, line).ok();
-    }
+fn further_project_raises_nothing_and_doctor_names_the_last_step() {
+    let mut cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "9")]);
+    cluster.seed_release("1");
     roll(&mut cluster);
-    run(&cluster, "project create shop").ok();
-    assert_eq!(state_version(&cluster), 5);
-}
-
-/// A cluster at state version 4, in whose environment `shop/live` this document is published.
-fn before_stops(format: &str, document: &Value) -> ManualCluster {
-    let cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "4")]);
-    run(&cluster, "project create shop").ok();
-    run(&cluster, "env create shop/live").ok();
-    let document = file(document.to_string());
-    cluster.meridian(&["publish", "shop/live", document.path().to_str().unwrap(), "--format", format]).ok();
-    cluster
+    run(&cluster, "project create blog").ok();
+    assert_eq!(state_version(&cluster), 9);
+    let doctor = run(&cluster, "doctor").stdout;
+    assert!(doctor.contains("at state version 9") && doctor.contains("meridian upgrade finish"), "{doctor}");
 }
 
 #[test]
-fn inverted_stop_below_state_version_5_is_refused_until_the_upgrade_is_finished() {
-    let brake =
-        json!({"name": "brake", "type": "kill-switch", "enabled": true, "strategies": [{"name": "default"}]});
-    let cluster = before_stops("unleash", &json!({"version": 2, "features": [brake]}));
-    let said = run(&cluster, "flag stop shop/live brake").fails(1, &["stops something by being on"]);
-    run(&cluster, advised(&said, "flag stop")).fails(1, &["meridian upgrade finish"]);
-}
-
-#[test]
-fn approvals_schedules_and_ramps_wait_for_the_end_of_the_upgrade() {
-    let cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "8")]);
-    for line in [
-        "project create shop",
-        "env create shop/live",
-        "flag create shop/live cart --format flagd",
-        "flag ramp shop/live cart 5",
-    ] {
-        run(&cluster, line).ok();
-    }
-    for line in [
-        "env set shop/live --approvals on",
-        "operator create lead --role publisher --approver",
-        "flag ramp shop/live cart 10,50 --bake 1s --run true",
-        &format!("flag disable shop/live cart --at {}", crate::schedules::in_seconds(60)),
-    ] {
-        let refused = run(&cluster, line);
-        assert!(refused.code != 0 && refused.stderr.contains("state version 9"), "{refused:#?}");
-    }
+fn max_state_version_below_9_is_refused() {
+    let node = &ManualCluster::new(1).nodes[0];
+    let text = fs::read_to_string(&node.config).unwrap();
+    fs::write(&node.config, format!("max_state_version = 8\n{text}")).unwrap();
+    let problem = ["max_state_version", &format!("must be 9 to {STATE}")];
+    node.refuses_start(&problem);
+    assert!(!node.data_dir.exists());
+    meridian(&["check-config", node.config.to_str().unwrap()]).fails(2, &problem);
 }
 
 #[test]
 fn finish_before_the_roll_fails() {
-    let mut cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "5")]);
+    let mut cluster = ManualCluster::new(1).start_with(&[(MAX_STATE_VERSION, "9")]);
     run(&cluster, "project create shop").ok();
     let early = run(&cluster, "upgrade finish");
     assert!(early.code == 1 && early.stderr.contains("the upgrade is not finished"), "{early:#?}");
@@ -102,7 +71,7 @@ fn finish_before_the_roll_fails() {
 
     roll(&mut cluster);
     let finished = run(&cluster, "upgrade finish --output json").json();
-    assert_eq!(finished, json!({"state_version_before": 5, "state_version": STATE, "finished": true}));
+    assert_eq!(finished, json!({"state_version_before": 9, "state_version": STATE, "finished": true}));
     assert_eq!(run(&cluster, "upgrade finish").stderr, "");
 }
 

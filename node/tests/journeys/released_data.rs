@@ -5,7 +5,9 @@ use std::fs;
 use meridian_model::Digest;
 
 use crate::support::Node;
-use crate::support::released::checks::{check, convert, finish_upgrade, go_on, with_each_record, workbench};
+use crate::support::released::checks::{
+    check, convert, finish_upgrade, go_on, take_a_stop, with_each_record, workbench,
+};
 use crate::support::released::record::{Ask, Record, Setup, start_edge, wait_for_edge};
 use crate::support::released::since_0_4_0::{NEWEST, OLDEST, PROJECTS, document};
 use crate::support::released::{
@@ -40,6 +42,7 @@ fn data_directories_of_each_release_open_whole() {
         }
         record.answers().into_iter().for_each(|recorded| check(recorded, &bench, &edge, &[]));
         go_on(&bench, &edge);
+        take_a_stop(&bench);
         if record.is_since([0, 2, 0]) {
             since_0_2_0::go_on(&bench, &edge);
         }
@@ -57,9 +60,9 @@ fn data_directories_of_each_release_open_whole() {
         }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);
-            finish_upgrade(&record, &bench, &edge);
         }
         convert(&bench);
+        finish_upgrade(&record, &bench, &edge);
         assert!(bench.node().stop().success());
         bench.run("audit verify --data-dir {data}").ok();
     });

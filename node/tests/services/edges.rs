@@ -2,11 +2,12 @@
 
 use std::net::SocketAddr;
 
-use meridian_proto::admin::{ChangeIdListRequest, ListProjectsRequest, Role};
+use meridian_proto::admin::{ListProjectsRequest, Role};
 use meridian_proto::config::{Demand, Format, GetConfigRequest, GetConfigResponse, WatchConfigRequest};
 use meridian_proto::relay::relay_service_client::RelayServiceClient;
 use meridian_proto::relay::{FollowRequest, ProveRequest};
 use meridian_serve::config::Listen;
+use meridian_testing::DEADLINE;
 use tonic::{Code, Status};
 
 use crate::client::*;
@@ -189,7 +190,7 @@ async fn each_edge_costs_one_stream() {
 
 /// Calls without `meridian-state-version` are those of an edge that knows only version 1.
 #[tokio::test]
-async fn older_edge_behind_an_edge_holds_back_lists_and_never_gets_their_rows() {
+async fn older_edge_behind_an_edge_holds_back_the_upgrade_and_gets_no_unknown_row() {
     let node = Node::upgraded().await;
     node.add_operator(EDGES, Role::Edge, &[]).await;
     let edge = Edge::start(&[node.address]);
@@ -199,17 +200,12 @@ async fn older_edge_behind_an_edge_holds_back_lists_and_never_gets_their_rows() 
         node.handle.catalog().edge_versions().oldest().is_some()
     })
     .await;
-    let list = ChangeIdListRequest {
-        project: shop(),
-        environment: live(),
-        name: "vip".into(),
-        ..Default::default()
-    };
-    let create = async || node.admin().change_id_list(operator(list.clone())).await;
-    assert_refused(&create().await.unwrap_err(), Code::FailedPrecondition, "the edge at 127.0.0.1");
+    let finish = async || node.handle.raise_state_version(DEADLINE).await;
+    let refused = finish().await.unwrap_err().to_string();
+    assert!(refused.contains("the edge at 127.0.0.1"), "{refused}");
 
     edge.stop().await;
-    until("the edges are forgotten", async || create().await.is_ok()).await;
+    until("the edges are forgotten", async || finish().await.is_ok()).await;
     let request = bearing(FollowRequest { region: "a".to_owned(), ..Default::default() }, EDGES);
     let mut stream = RelayServiceClient::new(node.channel()).follow(request).await.unwrap().into_inner();
     assert_eq!(refusal(&next(&mut stream).await.unwrap_err()).reason, "upgrade-needed");

@@ -3,11 +3,12 @@
 use std::sync::Arc;
 
 use meridian_model::bounds::MAX_CHANGED_IDS;
-use meridian_model::{EnvironmentRef, Release, Version};
+use meridian_model::{Document, EnvironmentRef, Mutation, Release, RequestId, Version};
 use meridian_proto::admin::ListObjectsRequest;
 use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
 use meridian_proto::admin_v2::{DescribeObjectsRequest, HistoryEntry, HistoryRequest};
 use meridian_proto::config::Format;
+use meridian_testing::DEADLINE;
 use serde_json::{Map, Value, json};
 
 use crate::client::*;
@@ -25,7 +26,8 @@ fn flag(variant: &str) -> Value {
 
 /// Version 1 has all flags, and each later one changes `f{version}`. Versions 5 to 8 also change `cart`.
 /// Version 9 changes more flags than a record holds.
-async fn publish_releases(node: &Node) {
+fn documents() -> Vec<String> {
+    let mut documents = Vec::new();
     let mut flags: Map<_, _> = (0..FLAGS).map(|number| (format!("f{number}"), flag("nay"))).collect();
     for version in 1..=RELEASES {
         flags.insert(format!("f{version}"), flag("yes"));
@@ -37,13 +39,41 @@ async fn publish_releases(node: &Node) {
             9 => flags.extend((200..FLAGS).map(|number| (format!("f{number}"), flag("yes")))),
             _ => {}
         }
-        node.publish(Format::Flagd, &json!({"flags": flags}).to_string()).await;
+        documents.push(json!({"flags": flags}).to_string());
+    }
+    documents
+}
+
+async fn publish_releases(node: &Node) {
+    for document in documents() {
+        node.publish(Format::Flagd, &document).await;
     }
 }
 
+/// Makes the same releases without records, as the oldest stored data has them.
+async fn propose_releases(node: &Node) {
+    for document in documents() {
+        let publish = Mutation::Publish {
+            environment: environment(),
+            document: Document::seal(meridian_model::Format::Flagd, document.into()),
+            expect_version: None,
+            message: String::new(),
+            keep_format: false,
+            settled: None,
+            pace: Default::default(),
+            overrides: Default::default(),
+        };
+        let id = RequestId(uuid::Uuid::new_v4().into_bytes());
+        node.handle.propose(id, String::new(), String::new(), publish, DEADLINE).await.unwrap();
+    }
+}
+
+fn environment() -> EnvironmentRef {
+    EnvironmentRef { project: shop().parse().unwrap(), environment: live().parse().unwrap() }
+}
+
 fn releases(node: &Node) -> Vec<Arc<Release>> {
-    let at = EnvironmentRef { project: shop().parse().unwrap(), environment: live().parse().unwrap() };
-    node.handle.catalog().view().directory.releases(&at, 0..Version::MAX).cloned().collect()
+    node.handle.catalog().view().directory.releases(&environment(), 0..Version::MAX).cloned().collect()
 }
 
 /// The number of ids in the record of each release.
@@ -103,9 +133,9 @@ async fn list(node: &Node) -> Vec<String> {
 #[tokio::test]
 async fn answers_are_equal_with_and_without_records() {
     let with = Node::start().await;
-    let without = Node::upgraded().await;
+    let without = Node::start().await;
     publish_releases(&with).await;
-    publish_releases(&without).await;
+    propose_releases(&without).await;
     assert!(recorded(&with)[1..].iter().all(Option::is_some));
     assert_eq!(recorded(&with)[8], Some(MAX_CHANGED_IDS));
     assert_eq!(recorded(&without), [None; RELEASES]);
@@ -148,8 +178,8 @@ async fn first_history_indexes_only_what_records_leave_open() {
 
 #[tokio::test]
 async fn history_and_list_compare_a_release_without_a_record_once() {
-    let node = Node::upgraded().await;
-    publish_releases(&node).await;
+    let node = Node::start().await;
+    propose_releases(&node).await;
     assert_eq!(cost(&node, list(&node)).await, RELEASES);
     assert_eq!(
         cost(&node, history(&node, "f20")).await,

@@ -51,7 +51,7 @@ impl Node {
         Self::limited(&limits()).await
     }
 
-    /// Like [`Self::start`], at state version 1, as a cluster from an earlier release is.
+    /// Like [`Self::start`], at state version 9, as a cluster is before `upgrade finish`.
     pub(crate) async fn upgraded() -> Self {
         let node = Self::of_cluster(1, &[OPERATOR]).await;
         node.is_ready().await;

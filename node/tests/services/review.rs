@@ -34,8 +34,7 @@ async fn emptied_document_requires_accept_metadata() {
 
 #[tokio::test]
 async fn served_document_makes_no_version_and_its_repeat_undoes_nothing() {
-    let node = Node::upgraded().await;
-    node.publish(Format::Json, "1").await;
+    let node = Node::serving("1").await;
     let mut admin = node.admin();
     let same = || PublishRequest { request_id: ID.to_owned(), ..publish(Format::Json, "1") };
     for validate_only in [true, false, false] {
@@ -49,7 +48,7 @@ async fn served_document_makes_no_version_and_its_repeat_undoes_nothing() {
 
     node.publish(Format::Json, "2").await;
     assert_eq!(refusal(&admin.publish(operator(same())).await.unwrap_err()).reason, "abandoned");
-    assert_eq!((node.version().await, node.handle.catalog().view().directory.state_version()), (2, 1));
+    assert_eq!(node.version().await, 2);
     node.stop().await;
 }
 
@@ -58,9 +57,7 @@ async fn publish_repeated_after_state_version_rose_gets_first_outcome() {
     let node = Node::upgraded().await;
     let first = || operator(PublishRequest { request_id: ID.to_owned(), ..publish(Format::Json, "1") });
     let made = node.admin().publish(first()).await.unwrap().into_inner();
-    let (id, raise) =
-        (meridian_model::RequestId([7; 16]), meridian_model::Mutation::RaiseStateVersion { version: 4 });
-    node.handle.propose(id, String::new(), String::new(), raise, DEADLINE).await.unwrap();
+    node.handle.raise_state_version(DEADLINE).await.unwrap();
     let again = node.admin().publish(first()).await.unwrap().into_inner();
     assert_eq!((again.release, again.warnings), (made.release, Vec::new()));
     node.stop().await;

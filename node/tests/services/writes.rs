@@ -11,7 +11,6 @@ use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::*;
 use meridian_proto::config::watch_service_client::WatchServiceClient;
 use meridian_proto::config::{Format, WatchConfigRequest};
-use meridian_testing::DEADLINE;
 use tonic::transport::Channel;
 use tonic::{Code, Status};
 
@@ -185,17 +184,15 @@ async fn calls_of_admin_v2_enforce_role_and_scope() {
 }
 
 #[tokio::test]
-async fn emergency_change_leaves_the_state_version_and_pins_begin_with_the_upgrade() {
+async fn emergency_change_is_pinned_and_leaves_the_state_version() {
     let node = Node::upgraded().await;
     node.publish(Format::Json, ON).await;
     node.write(OPERATOR, kill_switch()).await.unwrap();
+    assert_eq!(node.environment().await.pins[0].summary, "off");
     node.write(OPERATOR, request(rollback(), |_| {})).await.unwrap();
-    assert!(node.environment().await.pins.is_empty());
     let raised =
         node.admin_v2().finish_upgrade(operator(FinishUpgradeRequest::default())).await.unwrap().into_inner();
-    assert_eq!((raised.state_version_before, raised.state_version), (1, meridian_proto::formats::STATE));
-    node.write(OPERATOR, kill_switch()).await.unwrap();
-    assert_eq!(node.environment().await.pins[0].summary, "off");
+    assert_eq!((raised.state_version_before, raised.state_version), (9, meridian_proto::formats::STATE));
     node.stop().await;
 }
 
@@ -382,32 +379,6 @@ async fn compressed_write_that_expands_too_far_is_refused() {
         admin.write(operator(request(document(ON), |_| {}))).await.unwrap().get_ref().newest_version,
         1
     );
-    node.stop().await;
-}
-
-#[tokio::test]
-async fn older_edge_holds_back_a_new_format_but_not_its_next_release() {
-    let features = |is_on: bool| {
-        let mut document = Document::default();
-        document.format = "unleash".to_owned();
-        document.content =
-            format!(r#"{{"version":2,"features":[{{"name":"a","enabled":{is_on},"strategies":[]}}]}}"#)
-                .into();
-        request(What::Document(document), |_| {})
-    };
-    let connect_older_edge =
-        |node: &Node| node.handle.catalog().edge_versions().report(3, || "old".to_owned());
-    let node = Node::start().await;
-    node.write(OPERATOR, features(true)).await.unwrap();
-    connect_older_edge(&node);
-    node.write(OPERATOR, features(false)).await.unwrap();
-    node.stop().await;
-
-    let node = Node::start().await;
-    node.handle.raise_state_version(DEADLINE).await.unwrap();
-    connect_older_edge(&node);
-    let refused = node.write(OPERATOR, features(true)).await.unwrap_err();
-    assert!(refused.message().contains("the edge at old"), "{refused:?}");
     node.stop().await;
 }
 

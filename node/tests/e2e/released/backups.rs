@@ -2,7 +2,9 @@
 
 use serde_json::{Value, json};
 
-use crate::support::released::checks::{check, convert, finish_upgrade, go_on, with_each_record, workbench};
+use crate::support::released::checks::{
+    check, convert, finish_upgrade, go_on, take_a_stop, with_each_record, workbench,
+};
 use crate::support::released::record::{remove_fields, start_edge, wait_for_edge};
 use crate::support::released::{
     since_0_2_0, since_0_3_0, since_0_4_0, since_0_5_0, since_0_6_0, since_0_7_0,
@@ -40,6 +42,7 @@ fn backup_of_each_release_restores_whole() {
         }
         bench.run("reconcile --waive --yes").ok();
         go_on(&bench, &edge);
+        take_a_stop(&bench);
         if record.is_since([0, 2, 0]) {
             since_0_2_0::resume(&bench);
             since_0_2_0::go_on(&bench, &edge);
@@ -58,9 +61,9 @@ fn backup_of_each_release_restores_whole() {
         }
         if record.is_since([0, 3, 0]) {
             since_0_3_0::go_on(&bench, &edge);
-            finish_upgrade(&record, &bench, &edge);
         }
         convert(&bench);
+        finish_upgrade(&record, &bench, &edge);
         bench.run("audit verify").ok();
     });
 }

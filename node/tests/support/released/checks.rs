@@ -19,21 +19,38 @@ pub(crate) fn with_each_record(check: impl Fn(Record) + Sync) {
     });
 }
 
-/// Checks that no write has closed the way back to the release, and that its stops outlast the rise.
+/// Checks that a new stop outlasts a publish, although nobody has run `upgrade finish`.
+pub(crate) fn take_a_stop(bench: &Workbench) {
+    for project in PROJECTS {
+        let run = |line: &str| bench.run(&line.replace("{project}", project));
+        run("flag stop {project}/flagd colour --value green").ok();
+        let variants = json!({"red": "#f00", "green": "#0f0", "blue": "#00f", "grey": "#888"});
+        let colour = json!({"state": "ENABLED", "variants": variants, "defaultVariant": "grey"});
+        bench.write("grey", json!({"flags": {"colour": colour}}));
+        run("publish {project}/flagd {dir}/grey --format flagd").says(&["pin/kept"]);
+        let value = || run("flag try {project}/flagd colour id=ada").json()["published"]["value"].take();
+        assert_eq!(value(), "#0f0");
+        run("flag resume {project}/flagd colour").ok();
+        assert_eq!(value(), "#888");
+    }
+}
+
+/// Checks that no write has raised the state version above the record's own or 9, and that stops outlast the rise.
 pub(crate) fn finish_upgrade(record: &Record, bench: &Workbench, edge: &Node) {
     let answers = record.answers();
     let mut values = answers.iter().flat_map(|answer| &answer.values);
-    let recorded =
-        values.find_map(|value| value.get("state_version")).expect("`pin list` has the state version");
+    // 0.1.1 has no `pin list`, which shows it.
+    let recorded = values.find_map(|value| value["state_version"].as_u64()).unwrap_or_default();
     let finished = bench.run("upgrade finish").json();
-    assert_eq!(&finished["state_version_before"], recorded);
+    assert_eq!(finished["state_version_before"], recorded.max(9));
     assert_eq!(finished["state_version"], meridian_proto::formats::STATE);
-    since_0_3_0::stops_outlast_a_publish(bench, edge);
+    if record.is_since([0, 3, 0]) {
+        since_0_3_0::stops_outlast_a_publish(bench, edge);
+    }
 }
 
 /// Checks that a snapshot with patches has all documents. A backup compares each with the digest in its release.
 pub(crate) fn convert(bench: &Workbench) {
-    bench.run("upgrade finish").ok();
     bench.run("backup {dir}/converted").ok();
     assert_eq!(
         fs::read(bench.path("converted")).unwrap()[8..12],
@@ -58,6 +75,8 @@ pub(crate) fn check(mut recorded: Answer, bench: &Workbench, edge: &Node, ignore
     assert!(today.values.len() >= recorded.values.len(), "{ask:?}: {:#?}", today.values);
     for (then, now) in recorded.values.iter_mut().zip(&today.values) {
         remove_fields(then, ignored);
+        // The leader raises it, and `finish_upgrade` checks how far.
+        remove_fields(then, &["state_version"]);
         // 0.7.0 has dropped these, or asks the nodes for them.
         remove_fields(
             then,

@@ -268,15 +268,14 @@ scenario NAME *ARGS: (build profile)
 sdk-scenario NAME *ARGS: (build profile)
     chaos/sdks.sh {{programs}}/meridian {{programs}}/meridian-chaos {{NAME}} {{ARGS}}
 
-# Upgrade from the previous release or REVISION, downgrade, and upgrade again, under load.
+# Upgrade from the previous release or a later REVISION, downgrade, and upgrade again, under load.
 [group("chaos")]
 chaos-upgrade REVISION="" *ARGS: (build-with-pgo profile)
     #!/usr/bin/env bash
     set -euo pipefail
     previous=$(chaos/previous.sh {{REVISION}})
     {{programs}}/meridian-chaos run --binary {{upgraded}} --scenario upgrade --previous "$previous" {{ARGS}}
-    # An older revision may lack stops.
-    [ -n "{{REVISION}}" ] || chaos/sdks.sh {{upgraded}} {{programs}}/meridian-chaos upgrade-stops --previous "$previous"
+    chaos/sdks.sh {{upgraded}} {{programs}}/meridian-chaos upgrade-stops --previous "$previous"
     node/tests/run.sh {{upgraded}} mixed "$previous"
     # The page shows the versions of the last two releases.
     [ -n "{{REVISION}}" ] || MERIDIAN_EARLIER=$previous node/tests/manual/run.sh {{upgraded}} upgrade_a_cluster

@@ -14,6 +14,7 @@ from harness.cluster import cluster
 from harness.loopback import request
 from harness.node import NO_SHEDDING, Node
 from harness.timers import ELECTIONS, NO_ELECTIONS
+from releases import make_leader
 
 ENVIRONMENT = "shop/live"
 
@@ -38,12 +39,6 @@ def nodes(request, binary, words, timers, tmp_path, keep):
 
 def raft(node, metric):
     return node.metrics()[f"meridian_raft_{metric}"]
-
-
-def make_leader(node):
-    node.meridian("status", "--wait=healthy", "--timeout=120s")
-    node.meridian("leader", "transfer", "--to", node.config["node_id"])
-    assert raft(node, "is_leader")
 
 
 def publish(node, document):

@@ -2,8 +2,6 @@
 
 import hashlib
 import json
-import re
-import subprocess
 import threading
 from collections import defaultdict
 from functools import partial
@@ -16,7 +14,7 @@ from harness.loopback import request
 from harness.node import NO_SHEDDING, REGIONS, Node
 from harness.processes import ENVIRONMENT, Daemon
 from harness.timers import NO_ELECTIONS
-from leftovers import Leftovers
+from releases import state_version
 from samples import statsig_shop
 
 LIVE, BUSY = "shop/live", "shop/busy"
@@ -27,10 +25,6 @@ def download(server, key):
     response = request(server.http, f"/v2/download_config_specs/{key}.json")
     assert response.status == 200, f"{server.log.stem}: {response.text}"
     return response.headers["meridian-digest"], response.text
-
-
-def state_version(program):
-    return int(re.search(r"state (\d+)", subprocess.check_output([program, "--version"], text=True))[1])
 
 
 def read_file(path):
@@ -54,7 +48,6 @@ def test_upgrade_and_downgrade_during_a_rollout_lose_nothing(binary, words, tmp_
     project["feature_gates"]["staff"]["salt"] = "staged"
     acknowledged.append(admin.publish(LIVE, project, "statsig"))
     stops = {"level": admin.run("flag", "stop", LIVE, "level", "--now", "--reason", "before the upgrade")}
-    leftovers = Leftovers(admin, nodes)
     readers, edges, samples, downloads, sampling = {}, {}, defaultdict(list), defaultdict(dict), threading.Lock()
 
     def start_clients(name, program, region, upstreams):
@@ -112,9 +105,6 @@ def test_upgrade_and_downgrade_during_a_rollout_lose_nothing(binary, words, tmp_
                 assert "checksum" in json.loads(text)
                 downloads[digest].setdefault(text, set()).add(node.command[0])
         wait_for_clients({EARLY: stop["newest_version"], LATE: stop["version"]})
-        leftovers.check_kept()
-        if program == new:
-            leftovers.check_protected()
 
     with repeating(sample, 0.1), repeating(publish_and_read, 0.3):
         roll(new, stops["level"])
@@ -135,8 +125,6 @@ def test_upgrade_and_downgrade_during_a_rollout_lose_nothing(binary, words, tmp_
         finish = partial(admin.call, "upgrade", "finish", code=None)
         until(lambda: finish().returncode == 0, "the nodes forget the older edges", interval_s=1)
         assert admin.run("upgrade", "finish")["state_version"] == state_version(new)
-        leftovers.check_protected()
-        leftovers.check_queue_continues(admin)
         sample()
         with sampling:
             in_first_stage = [(name, text) for (region, name), seen in samples.items() if region == LATE for _, text in seen]

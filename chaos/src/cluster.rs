@@ -33,14 +33,6 @@ const LEADER_TIMEOUT: Duration = Duration::from_secs(20);
 
 const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
-/// How far the nodes are with turning their old releases into patches.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Conversion {
-    HeldBack,
-    Allowed,
-    Begun,
-}
-
 pub(crate) struct Cluster {
     pub(crate) nodes: Vec<Node>,
     pub(crate) regions: Vec<String>,
@@ -58,8 +50,6 @@ pub(crate) struct Cluster {
     /// `None` if the nodes have no names.
     pub(crate) name_server: Option<NameServer>,
     pub(crate) random: Random,
-    /// `None` unless the scenario holds the state version back.
-    pub(crate) conversion: Option<Conversion>,
     /// Nodes affected by an enclosing fault. Nested faults neither target them nor wait for them.
     pub(crate) affected: Vec<usize>,
     /// The scratch directory, which is deleted after the run.
@@ -160,7 +150,6 @@ impl Cluster {
             sites,
             name_server: name_server.transpose()?,
             random: Random::new(seed, 0),
-            conversion: scenario.settings.has("max_state_version").then_some(Conversion::HeldBack),
             affected: Vec::new(),
             files: files.to_owned(),
             operator_token,

@@ -85,12 +85,6 @@ pub(crate) fn end_process(node: usize) {
     disk.just_renamed = None;
 }
 
-/// Gives a stopped node a synced file. A power cut would empty a file that a scene has only written.
-pub(crate) fn put_file(node: usize, path: &Path, content: &[u8]) -> io::Result<()> {
-    disks().hosts.entry(node).or_default().synced_bytes.insert(path.to_owned(), content.len() as u64);
-    fs::write(path, content)
-}
-
 /// Undoes the unsynced renames of a stopped node, and cuts the files in `dirs` to their synced length.
 pub(crate) fn cut_power(node: usize, dirs: &[PathBuf]) -> io::Result<()> {
     let mut disks = disks();

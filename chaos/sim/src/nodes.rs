@@ -6,12 +6,10 @@ use std::path::{Path, PathBuf};
 
 use anyhow::Context as _;
 use meridian::server::{self, Listeners};
-use meridian_client::proto::formats;
 use meridian_serve::config::{self, Sources};
 use sha2::{Digest as _, Sha256};
 use turmoil::net::TcpListener;
 
-use crate::crashes::scenes::Scene;
 use crate::disk;
 use crate::plan::Plan;
 
@@ -56,15 +54,9 @@ pub(crate) fn endpoint(plan: &Plan, node: usize) -> String {
 
 /// Writes the configuration of a node, as an operator would.
 pub(crate) fn configure(plan: &Plan, node: usize) -> anyhow::Result<PathBuf> {
-    let is_held_back = plan.scene == Some(Scene::Conversion);
-    configure_with(plan, node, if is_held_back { formats::HISTORY_STATE_VERSION - 1 } else { formats::STATE })
-}
-
-pub(crate) fn configure_with(plan: &Plan, node: usize, max_state_version: u32) -> anyhow::Result<PathBuf> {
     let directory = &plan.directory;
     let mut text = format!(
         "cluster_id = \"simulated\"\nnode_id = {}\nregion = \"{}\"\nzone = \"a\"\ndata_dir = \"{}\"\ninsecure = true\n\
-         max_state_version = {max_state_version}\n\
          \n[listen]\ngrpc = \"0.0.0.0:{GRPC}\"\npeer = \"0.0.0.0:{PEER}\"\nhttp = \"0.0.0.0:{HTTP}\"\n\
          admin = \"0.0.0.0:{ADMIN}\"\n\n[auth]\noperator_token_sha256 = [\"{}\"]\n\n[raft]\nprofile = \"{}\"\n",
         node + 1,

@@ -133,7 +133,6 @@ impl Plan {
         self.data_dir(node).join("group-1/snapshots")
     }
 
-    /// The other runs begin their faults in state version 1, which has its own rules for expiry.
     pub(crate) fn has_rollouts(&self) -> bool {
         self.seed % 2 == 1
     }

@@ -28,7 +28,6 @@ const LIST: &[Row] = &[
     row(Scene::Compaction, Subject::OwnSnapshot, PUT_IN_PLACE, SERVING),
     row(Scene::Compaction, Subject::StoredSnapshot, &[Remove], SERVING),
     row(Scene::Compaction, Subject::Log, &[Sync, Purge], SERVING),
-    row(Scene::Conversion, Subject::OwnSnapshot, PUT_IN_PLACE, SERVING),
     row(Scene::Election, Subject::Vote, &[Sync], &[Candidate, Leader, Follower, Learner]),
     row(Scene::Election, Subject::OwnSnapshot, PUT_IN_PLACE, &[Candidate]),
     row(Scene::Election, Subject::StoredSnapshot, &[Remove], &[Candidate]),

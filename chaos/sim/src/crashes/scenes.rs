@@ -6,9 +6,6 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use meridian_client::proto::formats;
-use meridian_model::Mutation;
-use meridian_replication::offline::recovery;
 use meridian_replication::simulation::{self, DiskFault, Role};
 
 use super::points;
@@ -24,9 +21,6 @@ const SETTLE_TIMEOUT: Duration = Duration::from_secs(30);
 /// Enough for a few syncs, or for a message and its answer.
 const MOMENT: Duration = Duration::from_millis(30);
 
-/// The applications publish about thirty releases in this time.
-const PUBLISHING_TIME: Duration = Duration::from_secs(3);
-
 /// More than the other nodes commit until their snapshot, so that the tail reaches the snapshot's index.
 const TAIL_ENTRIES: usize = 100;
 
@@ -34,8 +28,6 @@ const TAIL_ENTRIES: usize = 100;
 pub(crate) enum Scene {
     /// Nodes write snapshots and purge their logs
     Compaction,
-    /// Nodes turn the old releases in their snapshots into patches
-    Conversion,
     /// A leader keeps an uncommitted tail, and receives a snapshot from its successor
     Deposed,
     /// A follower campaigns, and compacts its log meanwhile
@@ -52,7 +44,6 @@ pub(crate) enum Scene {
 
 impl Scene {
     pub(crate) fn play(self, cluster: &mut Cluster<'_>) -> anyhow::Result<()> {
-        let old_snapshots = if self == Self::Conversion { upgrade(cluster)? } else { Vec::new() };
         if self == Self::FirstStart {
             disk::arm(points::of(self));
             settle(cluster)?;
@@ -67,7 +58,6 @@ impl Scene {
             }
             match self {
                 Self::Compaction => compaction(cluster),
-                Self::Conversion => conversion(cluster, &old_snapshots),
                 Self::Deposed => deposed(cluster, cast),
                 Self::Election => election(cluster, cast),
                 Self::FirstStart => first_catch_up(cluster),
@@ -90,53 +80,6 @@ struct Cast {
 
 fn compaction(cluster: &mut Cluster<'_>) -> anyhow::Result<()> {
     cluster.inject(&Fault::Compact { nodes: 0..cluster.plan.nodes() })?;
-    cluster.wait(MOMENT)
-}
-
-struct OldSnapshot {
-    path: PathBuf,
-    bytes: Vec<u8>,
-}
-
-/// Returns each node's snapshot of format 1, and then raises the state version.
-fn upgrade(cluster: &mut Cluster<'_>) -> anyhow::Result<Vec<OldSnapshot>> {
-    settle(cluster)?;
-    cluster.wait(PUBLISHING_TIME)?;
-    compaction(cluster)?;
-    let mut snapshots = Vec::new();
-    for node in 0..cluster.plan.nodes() {
-        cluster.stop(node)?;
-        let path = nodes::newest_snapshot(&cluster.plan, node).context("the node wrote no snapshot")?.path;
-        snapshots.push(OldSnapshot { bytes: fs::read(&path)?, path });
-        nodes::configure_with(&cluster.plan, node, formats::STATE)?;
-    }
-    cluster.start_all();
-    // A leader that has just started refuses entries until it hears from a majority.
-    cluster.wait(PUBLISHING_TIME)?;
-    let Cast { leader, .. } = settle(cluster)?;
-    simulation::propose(nodes::id(leader), Mutation::RaiseStateVersion { version: formats::STATE });
-    // The entry must commit before the scene stops the nodes.
-    cluster.wait(PUBLISHING_TIME)?;
-    Ok(snapshots)
-}
-
-/// A node converts once, so the scene gives it the old snapshot back. Its log still has all entries after that.
-fn conversion(cluster: &mut Cluster<'_>, old_snapshots: &[OldSnapshot]) -> anyhow::Result<()> {
-    for (node, old) in old_snapshots.iter().enumerate() {
-        cluster.stop(node)?;
-        while let Some(newer) = nodes::newest_snapshot(&cluster.plan, node) {
-            fs::remove_file(newer.path)?;
-        }
-        disk::put_file(node, &old.path, &old.bytes)?;
-    }
-    cluster.start_all();
-    for (node, old) in old_snapshots.iter().enumerate() {
-        let converted = until(cluster, "has a node that does not convert", |cluster| {
-            nodes::newest_snapshot(&cluster.plan, node).filter(|newest| newest.path != old.path)
-        })?;
-        // Rebuilds each document, and compares it with the digest of its release.
-        recovery::verify(&converted.path)?;
-    }
     cluster.wait(MOMENT)
 }
 

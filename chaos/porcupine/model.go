@@ -1,6 +1,6 @@
 // The sequential specification of one environment.
 //
-// It follows PublishRequest in admin.proto, Demand in config.proto, and the invariants I1 and I9. Keep it independent
+// It follows WriteRequest in admin.proto, Demand in config.proto, and the invariants I1 and I9. Keep it independent
 // of the checker in chaos/src, because a shared mistake would pass both.
 
 package main

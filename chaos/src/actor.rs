@@ -1,8 +1,9 @@
 //! Sends one request and records it. Chaos runs and the simulation call these steps from their own loops.
 
-use meridian_client::proto::admin::PublishRequest;
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::config;
-use meridian_client::{Client, Event, Watch};
+use meridian_client::{Client, Error, Event, Watch};
 
 use crate::document;
 use crate::recording::{self, Delivery, Demand, Publish, PublishOutcome, Read, ReadOutcome, WatchLink};
@@ -30,19 +31,22 @@ impl Actor<'_> {
         history.record(read.into());
     }
 
-    /// Publishes, by default as JSON, including the client's retries. Returns the acknowledged version, or 0.
-    pub async fn publish(self, sender: &Client, mut request: PublishRequest, intended_us: u64) -> u64 {
+    /// Sends the write of a document, including the client's retries. Returns the acknowledged version, or 0.
+    pub async fn publish(self, sender: &Client, request: WriteRequest, intended_us: u64) -> u64 {
         let Self { history, client, environment, .. } = self;
-        if request.format() == config::Format::Unspecified {
-            request.set_format(config::Format::Json);
-        }
-        let (expect_version, digest) = (request.expect_version, document::digest(&request.document));
-        let (sent_us, result, ended_us) = (history.now_us(), sender.publish(request).await, history.now_us());
+        let Some(What::Document(published)) = &request.what else {
+            panic!("the history records only documents")
+        };
+        let digest = document::digest(&published.content);
+        let expect_version = request.options.as_ref().and_then(|options| options.expect_version);
+        let (sent_us, result, ended_us) = (history.now_us(), sender.write(request).await, history.now_us());
+        let result =
+            result.and_then(|written| written.release.ok_or(Error::Malformed { missing: "Release" }));
         let outcome = PublishOutcome::of(result.as_ref());
         let publish =
             Publish { client, environment, expect_version, digest, intended_us, sent_us, ended_us, outcome };
         history.record(publish.into());
-        result.map_or(0, |published| published.release.version)
+        result.map_or(0, |release| release.version)
     }
 
     /// Records deliveries until the watch connects or disconnects. Awaits `pause` after an error.

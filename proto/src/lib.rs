@@ -29,6 +29,7 @@ pub mod reason;
 pub mod rule;
 #[doc(hidden)]
 pub mod text;
+mod write_request;
 
 pub use meridian::admin::v1 as admin;
 pub use meridian::admin::v2 as admin_v2;

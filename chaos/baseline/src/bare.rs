@@ -13,9 +13,11 @@ use http_body_util::StreamBody;
 use hyper::body::Frame;
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use meridian_load::call::framed;
-use meridian_proto::admin::{PublishRequest, PublishResponse};
+use meridian_proto::admin::{CreateProjectResponse, Project};
+use meridian_proto::admin_v2::write_request::What;
+use meridian_proto::admin_v2::{WriteRequest, WriteResponse};
 use meridian_proto::config::config_service_client::ConfigServiceClient;
-use meridian_proto::config::{GetConfigRequest, GetConfigResponse, Release};
+use meridian_proto::config::{GetConfigRequest, GetConfigResponse};
 use prost::Message;
 use tokio::net::TcpListener;
 use tokio::sync::watch;
@@ -86,8 +88,6 @@ impl Bare {
         self: Arc<Self>,
         request: http::Request<Body>,
     ) -> Result<http::Response<Body>, Infallible> {
-        // An empty field 1 also satisfies the other admin calls of `meridian bench watch`.
-        let done = || PublishResponse { release: Some(Release::default()), ..Default::default() };
         Ok(match (request.uri().path().rsplit('/').next(), self.kind) {
             (Some("GetConfig"), Kind::Tonic) => {
                 unary(request, |_: GetConfigRequest| self.response.clone()).await
@@ -102,15 +102,19 @@ impl Bare {
                     Some((message, latest))
                 }))
             }
-            (Some("Publish"), _) => {
-                let publish = |PublishRequest { document, .. }| {
-                    self.latest
-                        .send_replace(framed(&GetConfigResponse { document, ..self.response.clone() }));
-                    done()
+            (Some("Write"), _) => {
+                let publish = |write: WriteRequest| {
+                    if let Some(What::Document(document)) = write.what {
+                        let response =
+                            GetConfigResponse { document: document.content, ..self.response.clone() };
+                        self.latest.send_replace(framed(&response));
+                    }
+                    WriteResponse::default()
                 };
                 unary(request, publish).await
             }
-            _ => unary(request, |()| done()).await,
+            // An empty field 1 satisfies all other admin calls of `meridian bench watch`.
+            _ => unary(request, |()| CreateProjectResponse { project: Some(Project::default()) }).await,
         })
     }
 }

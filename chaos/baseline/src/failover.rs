@@ -7,7 +7,7 @@ use std::time::Duration;
 use http::uri::PathAndQuery;
 use meridian_load::call::Method;
 use meridian_load::document::Document;
-use meridian_proto::config::Format;
+use meridian_proto::documents::Format;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, interval, timeout};
 use tonic::client::Grpc;
@@ -64,7 +64,7 @@ async fn first_write(args: &Args, channels: &[Channel]) -> anyhow::Result<()> {
                 } else {
                     let mut request = tonic::Request::new(writes::publish(name, Format::Json, document));
                     request.metadata_mut().insert("authorization", format!("Bearer {}", args.token).parse()?);
-                    attempts.spawn(is_acknowledged(channel, Method::PUBLISH, request));
+                    attempts.spawn(is_acknowledged(channel, Method::WRITE, request));
                 }
             },
         }

@@ -10,13 +10,11 @@ use meridian_load::call::{Method, Request};
 use meridian_load::document::Document;
 use meridian_load::flood::{Flood, Schedule};
 use meridian_proto::admin::object_change::Change;
-use meridian_proto::admin::{ChangeObjectsRequest, ObjectChange, PublishRequest};
-use meridian_proto::config::Format;
+use meridian_proto::admin_v2::WriteRequest;
+use meridian_proto::admin_v2::write_request::What;
+use meridian_proto::documents::Format;
 
 use crate::etcd;
-
-const CHANGE_OBJECTS: Method =
-    Method { path: "/meridian.admin.v1.AdminService/ChangeObjects", is_stream: false };
 
 const DOCUMENT_BYTES: usize = 1_024;
 const MAX_CONNECTIONS: usize = 16;
@@ -64,11 +62,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     });
     let flood = Flood {
         targets: vec![args.leader.into(); args.in_flight.min(MAX_CONNECTIONS)],
-        method: match args.gates {
-            Some(_) => CHANGE_OBJECTS,
-            None if args.etcd => etcd::PUT,
-            None => Method::PUBLISH,
-        },
+        method: if args.etcd { etcd::PUT } else { Method::WRITE },
         requests: Box::new(requests.map_while(Result::ok).take(args.writes.unwrap_or(usize::MAX))),
         schedule: Schedule::Closed,
         in_flight: args.in_flight,
@@ -84,29 +78,19 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
     Ok(writeln!(std::io::stdout(), "{}", serde_json::to_string(&report)?)?)
 }
 
-fn reshuffle(project: String, gate: u64) -> ChangeObjectsRequest {
+fn reshuffle(project: String, gate: u64) -> WriteRequest {
     let patch = format!(r#"{{"salt":"{:032x}"}}"#, fastrand::u128(..));
-    ChangeObjectsRequest {
-        project,
-        environment: "live".to_owned(),
-        changes: vec![ObjectChange {
-            id: format!("gate/gate_{gate}"),
-            change: Some(Change::Merge(patch.into())),
-        }],
-        message: "reshuffle the users of one gate".to_owned(),
-        request_id: format!("{:032x}", fastrand::u128(..)),
-        ..Default::default()
-    }
+    write(project, What::change(format!("gate/gate_{gate}"), Change::Merge(patch.into())))
+        .with_options(|it| it.message = "reshuffle the users of one gate".to_owned())
 }
 
-pub(crate) fn publish(project: String, format: Format, document: Bytes) -> PublishRequest {
-    PublishRequest {
-        project,
-        environment: "live".to_owned(),
-        format: format.into(),
-        document,
-        // The client library always sends one, and the node pays for remembering it.
-        request_id: format!("{:032x}", fastrand::u128(..)),
-        ..Default::default()
-    }
+pub(crate) fn publish(project: String, format: Format, document: Bytes) -> WriteRequest {
+    write(project, What::document(format, document))
+}
+
+fn write(project: String, what: What) -> WriteRequest {
+    let mut request = WriteRequest::new(project, "live", what);
+    // The client library always sends one, and the node pays for remembering it.
+    request.request_id = format!("{:032x}", fastrand::u128(..));
+    request
 }

@@ -7,7 +7,10 @@ use std::time::Duration;
 use meridian_chaos::actor::{Actor, Record as _};
 use meridian_chaos::random::Random;
 use meridian_chaos::recording::{Demand, ReadOutcome};
-use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateProjectRequest, PublishRequest};
+use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateProjectRequest};
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::documents::Format;
 use meridian_client::{Client, Options};
 use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
@@ -211,14 +214,10 @@ impl Application {
             // Long enough for a snapshot to store it as a patch.
             let padding = if self.workload.plan.scene.is_some() { 400 } else { 0 };
             let document = format!("{{\"published_as\":\"{request_id}\"}}{:padding$}", "");
-            let message = PublishRequest {
-                project: PROJECT.to_owned(),
-                environment: self::environment(environment),
-                document: document.into(),
-                expect_version,
-                request_id,
-                ..Default::default()
-            };
+            let document = What::document(Format::Json, document);
+            let mut message = WriteRequest::new(PROJECT, self::environment(environment), document)
+                .with_options(|it| it.expect_version = expect_version);
+            message.request_id = request_id;
             let actor = self.actor(&history, environment);
             newest.fetch_max(actor.publish(&self.client, message, history.now_us()).await, Ordering::Relaxed);
         }

@@ -6,7 +6,9 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, bail};
-use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateKeyRequest, PublishRequest};
+use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateKeyRequest};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{Mode, WriteRequest};
 use meridian_client::{Client, Error, Options};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -48,7 +50,7 @@ pub(super) async fn serve(
     let key = create_environment(&client, environment).await?;
     let Document { name, format, .. } = &feed.document;
     let first = request(feed, environment, 1)?;
-    match client.publish(PublishRequest { validate_only: true, ..first.clone() }).await {
+    match client.write(first.clone().with_options(|it| it.set_mode(Mode::DryRun))).await {
         Ok(_) => {}
         Err(error @ (Error::Refused { .. } | Error::Invalid { .. })) => {
             let refusal =
@@ -105,13 +107,8 @@ async fn count(
     }
 }
 
-fn request(feed: &Feed, environment: u32, counter: u64) -> anyhow::Result<PublishRequest> {
+fn request(feed: &Feed, environment: u32, counter: u64) -> anyhow::Result<WriteRequest> {
     let Feed { document, has_counter } = feed;
-    Ok(PublishRequest {
-        project: PROJECT.to_owned(),
-        environment: environment_name(environment),
-        format: document.format.number(),
-        document: if *has_counter { document.with_counter(counter)? } else { document.bytes.clone() },
-        ..Default::default()
-    })
+    let content = if *has_counter { document.with_counter(counter)? } else { document.bytes.clone() };
+    Ok(WriteRequest::new(PROJECT, environment_name(environment), What::document(document.format, content)))
 }

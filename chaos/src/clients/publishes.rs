@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use meridian_client::Client;
-use meridian_client::proto::admin::PublishRequest;
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::documents::Format;
 use tokio::task::JoinSet;
 
 use super::Group;
@@ -56,14 +58,10 @@ impl Publisher {
     pub(super) async fn publish(&self, environment: u32, intended_us: u64, expect_version: Option<u64>) {
         let request_id = uuid::Uuid::new_v4().to_string();
         let document = document::json(&request_id, DOCUMENT_BYTES, &mut Random::new(self.seed, 1));
-        let message = PublishRequest {
-            project: PROJECT.to_owned(),
-            environment: environment_name(environment),
-            document,
-            expect_version,
-            request_id,
-            ..Default::default()
-        };
+        let document = What::document(Format::Json, document);
+        let mut message = WriteRequest::new(PROJECT, environment_name(environment), document)
+            .with_options(|it| it.expect_version = expect_version);
+        message.request_id = request_id;
         let actor = self.group.actor(self.group.client(0), environment);
         let version = actor.publish(&self.client, message, intended_us).await;
         self.group.newest[environment as usize].fetch_max(version, Ordering::Relaxed);

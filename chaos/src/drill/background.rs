@@ -5,7 +5,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context as _;
-use meridian_client::proto::config::{Format, GetConfigRequest};
+use meridian_client::proto::config::GetConfigRequest;
+use meridian_client::proto::documents::Format;
 use meridian_client::{Client, Options};
 use tokio::runtime::Runtime;
 use tokio::time::sleep;

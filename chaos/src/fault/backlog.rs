@@ -2,7 +2,7 @@
 //! its first missed change and its last.
 
 use futures::future::try_join_all;
-use meridian_client::proto::config::Format;
+use meridian_client::proto::documents::Format;
 
 use super::cut::Cut;
 use super::tenant::Tenant;

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use anyhow::Context as _;
 use meridian_client::Error;
-use meridian_client::proto::config::Format;
+use meridian_client::proto::documents::Format;
 use meridian_client::proto::flagd::FetchAllFlagsRequest;
 use meridian_client::proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
 use serde_json::{Map, Value, json};
@@ -85,7 +85,7 @@ impl Fault for BadDocuments {
         ] {
             let tenant = Tenant::create(cluster, None).await?;
             let outcome = match tenant.publish(format, document).await {
-                Ok(_) => {
+                Ok(()) => {
                     self.keys.push(tenant.key);
                     "published".to_owned()
                 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use anyhow::{Context as _, ensure};
-use meridian_client::proto::config::Format;
+use meridian_client::proto::documents::Format;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::Fault;
@@ -28,10 +28,7 @@ impl FullDisks {
 
     async fn publish(&self) -> anyhow::Result<()> {
         let tenant = self.tenant.as_ref().context("the fault was not installed")?;
-        Ok(tenant
-            .publish(Format::Json, format!(r#"{{"attempt":"{}"}}"#, uuid::Uuid::new_v4()))
-            .await
-            .map(drop)?)
+        Ok(tenant.publish(Format::Json, format!(r#"{{"attempt":"{}"}}"#, uuid::Uuid::new_v4())).await?)
     }
 }
 

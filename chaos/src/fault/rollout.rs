@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Context as _, ensure};
 use meridian_client::proto::admin::rollout_policy::Stage;
 use meridian_client::proto::admin::{RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest};
-use meridian_client::proto::config::Format;
+use meridian_client::proto::documents::Format;
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 

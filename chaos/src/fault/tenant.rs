@@ -2,11 +2,11 @@
 
 use std::time::Duration;
 
-use meridian_client::proto::admin::{
-    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,
-};
-use meridian_client::proto::config::Format;
-use meridian_client::{Client, Error, Options, Published};
+use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest};
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::documents::Format;
+use meridian_client::{Client, Error, Options};
 
 use crate::cluster::Cluster;
 
@@ -44,14 +44,8 @@ impl Tenant {
         Ok(Self { operator, project: project(), key })
     }
 
-    pub(crate) async fn publish(&self, format: Format, document: String) -> Result<Published, Error> {
-        let request = PublishRequest {
-            project: self.project.clone(),
-            environment: ENVIRONMENT.to_owned(),
-            format: format.into(),
-            document: document.into(),
-            ..Default::default()
-        };
-        self.operator.publish(request).await
+    pub(crate) async fn publish(&self, format: Format, document: String) -> Result<(), Error> {
+        let document = What::document(format, document);
+        self.operator.write(WriteRequest::new(&self.project, ENVIRONMENT, document)).await.map(drop)
     }
 }

@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use meridian_client::{Config, Error, Published};
+use meridian_client::proto::config::Release;
+use meridian_client::{Config, Error};
 use serde::{Deserialize, Serialize};
 
 use super::{
@@ -376,9 +377,9 @@ impl ReadOutcome {
 
 impl PublishOutcome {
     /// Treats only a lost compare-and-set as an expected refusal.
-    pub fn of(answer: Result<&Published, &Error>) -> Self {
+    pub fn of(answer: Result<&Release, &Error>) -> Self {
         let error = match answer {
-            Ok(Published { release, .. }) => {
+            Ok(release) => {
                 // The checks report an unreadable digest as a mismatch.
                 let digest = document::parse_digest(&release.digest).unwrap_or_default();
                 return Self::Acknowledged { version: release.version, digest };

@@ -1,8 +1,10 @@
 //! Gives a new cluster the history of an old one, in a project of its own.
 
 use futures::{StreamExt as _, TryStreamExt as _, stream};
-use meridian_client::proto::admin::{CreateEnvironmentRequest, PublishRequest};
-use meridian_client::proto::config::Format;
+use meridian_client::proto::admin::CreateEnvironmentRequest;
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::documents::Format;
 
 use crate::fault::tenant::Tenant;
 
@@ -22,13 +24,8 @@ pub(super) async fn publish(tenant: &Tenant, releases: u64) -> Result<(), meridi
         tenant.operator.create_environment(request).await?;
     }
     let publishes = stream::iter(0..releases).map(|number| {
-        tenant.operator.publish(PublishRequest {
-            project: tenant.project.clone(),
-            environment: name(number),
-            format: Format::Json.into(),
-            document: format!(r#"{{"build": {number}}}"#).into(),
-            ..Default::default()
-        })
+        let document = What::document(Format::Json, format!(r#"{{"build": {number}}}"#));
+        tenant.operator.write(WriteRequest::new(&tenant.project, name(number), document))
     });
     publishes.buffer_unordered(PUBLISHES_AT_ONCE).map_ok(drop).try_collect().await
 }

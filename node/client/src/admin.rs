@@ -11,8 +11,6 @@ pub(crate) mod events;
 pub(crate) mod id_lists;
 pub(crate) mod objects;
 mod operators;
-mod publish;
-pub(crate) mod publish_options;
 mod rollouts;
 mod send;
 mod table;

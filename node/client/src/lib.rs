@@ -34,12 +34,14 @@
 //!
 //! ```no_run
 //! # async fn example(client: meridian_client::Client) -> Result<(), meridian_client::Error> {
-//! use meridian_client::proto::{admin::PublishRequest, config::Demand};
+//! use meridian_client::proto::admin_v2::{WriteRequest, write_request::What};
+//! use meridian_client::proto::{config::Demand, documents::Format};
 //!
-//! let published = client.publish(PublishRequest::default()).await?;
-//! let demand = Demand { at_least_version: published.release.version, ..Demand::default() };
+//! let document = What::document(Format::Json, r#"{"limit": 10}"#);
+//! let version = client.write(WriteRequest::new("shop", "live", document)).await?.newest_version;
+//! let demand = Demand { at_least_version: version, ..Demand::default() };
 //! let config = client.reader("shop", "live").consistency(demand).read().await?;
-//! assert!(config.release.version >= published.release.version);
+//! assert!(config.release.version >= version);
 //! # Ok(()) }
 //! ```
 //!
@@ -172,7 +174,6 @@ pub use admin::backup::Backup;
 pub use admin::events::LiveEvents;
 pub use admin::id_lists::IdSet;
 pub use admin::objects::request_ids;
-pub use admin::publish_options::PublishOptions;
 pub use client::{Client, Counts, NodeHealth};
 pub use details::{DetailedError, with_details};
 pub use dial::Keepalive;

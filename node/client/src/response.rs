@@ -4,9 +4,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use meridian_proto::admin::get_outcome_response::State;
-use meridian_proto::admin::{
-    Finding, GetOutcomeResponse, GetReleaseResponse, PublishResponse, RollbackResponse,
-};
+use meridian_proto::admin::{Finding, GetOutcomeResponse, GetReleaseResponse, PublishResponse};
 use meridian_proto::config::{Freshness, GetConfigResponse, Release, WatchConfigUpdate};
 
 use crate::Error;
@@ -43,7 +41,7 @@ pub struct StoredRelease {
     pub document: Bytes,
 }
 
-/// The result of a publish, a rollback or a dry run.
+/// The result of a publish or its dry run.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Published {
     /// The release. Its time is 0 after a dry run.
@@ -59,8 +57,6 @@ impl Published {
     pub const UNCHANGED: &str = "change/none";
     /// The rule of the warning that the version goes stage by stage. Its message has the times.
     pub const SCHEDULE: &str = "rollout/schedule";
-    /// The rule of the warning that no rollout policy applies. It comes only on request.
-    pub const NO_POLICY: &str = "rollout/no-policy";
 }
 
 /// The outcome of a change.
@@ -150,15 +146,6 @@ impl TryFrom<PublishResponse> for Published {
     fn try_from(response: PublishResponse) -> Result<Self, Error> {
         let release = required(response.release)?;
         Ok(Self { release, warnings: response.warnings, revision: response.revision })
-    }
-}
-
-impl TryFrom<RollbackResponse> for Published {
-    type Error = Error;
-
-    fn try_from(response: RollbackResponse) -> Result<Self, Error> {
-        let release = required(response.release)?;
-        Ok(Self { release, warnings: Vec::new(), revision: response.revision })
     }
 }
 

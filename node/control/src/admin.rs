@@ -36,6 +36,7 @@ mod id_lists;
 mod keys;
 mod last_use;
 mod members;
+mod metadata;
 mod objects;
 mod operators;
 mod outcome;
@@ -50,11 +51,9 @@ mod targets;
 mod throttle;
 pub(crate) mod traffic;
 pub(crate) mod v2;
-mod write_headers;
 mod writes;
 
 pub use service::service;
-use write_headers::WriteHeaders;
 
 /// The gRPC port and the console share one, because it holds the bounds. Cheap to clone.
 #[derive(Clone)]
@@ -140,31 +139,17 @@ type Call<'a, T> = BoxFuture<'a, Result<Response<T>, Status>>;
 
 /// Implements the service. Each call authorizes its caller, and then runs the handler on its line.
 macro_rules! calls {
-    (
-        with_headers { $($write:ident($written:ty) -> $receipt:ty;)* }
-        |$caller:ident, $asked:ident| $($call:ident($request:ty) -> $response:ty: $answer:expr;)*
-    ) => {
+    (|$caller:ident, $asked:ident| $($call:ident($request:ty) -> $response:ty: $answer:expr;)*) => {
         #[tonic::async_trait]
         impl AdminService for Admin {
             type TailEventsStream = BoxStream<'static, Result<TailEventsResponse, Status>>;
             type GetIdListStream = BoxStream<'static, Result<IdListPart, Status>>;
             type BackupStream = BoxStream<'static, Result<BackupPart, Status>>;
 
-            $(async fn $write(&self, request: Request<$written>) -> Result<Response<$receipt>, Status> {
-                fn handle(admin: &Admin, request: Request<$written>) -> Call<'_, $receipt> {
-                    Box::pin(async move {
-                        let headers = WriteHeaders::parse(request.metadata())?;
-                        let (caller, asked) = admin.admit(request).await?;
-                        let written = writes::$write(&caller, asked, headers).await;
-                        written.map(Into::into).map_err(|status| admin.explain(status))
-                    })
-                }
-                handle(self, request).await
-            })*
-
             $(async fn $call(&self, request: Request<$request>) -> Result<Response<$response>, Status> {
                 fn handle(admin: &Admin, request: Request<$request>) -> Call<'_, $response> {
                     Box::pin(async move {
+                        metadata::refuse_options(request.metadata())?;
                         #[allow(unused_variables, reason = "some requests have no fields")]
                         let ($caller, $asked) = admin.admit(request).await?;
                         $answer.map(Response::new).map_err(|status| admin.explain(status))
@@ -177,13 +162,6 @@ macro_rules! calls {
 }
 
 calls! {
-    // These have options in their metadata. Their handlers are in `writes`.
-    with_headers {
-        publish(PublishRequest) -> PublishResponse;
-        rollback(RollbackRequest) -> RollbackResponse;
-        change_objects(ChangeObjectsRequest) -> ChangeObjectsResponse;
-    }
-
     |caller, asked|
     create_project(CreateProjectRequest) -> CreateProjectResponse: projects::create_project(&caller, asked).await;
     list_projects(ListProjectsRequest) -> ListProjectsResponse: projects::list_projects(&caller);
@@ -210,6 +188,7 @@ calls! {
     reinstate(ReinstateRequest) -> ReinstateResponse: expired::reinstate(&caller, asked).await;
     set_limit(SetLimitRequest) -> SetLimitResponse: quotas::set_limit(&caller, asked).await;
     list_limits(ListLimitsRequest) -> ListLimitsResponse: quotas::list_limits(&caller);
+    publish(PublishRequest) -> PublishResponse: writes::publish(&caller, asked).await;
     list_releases(ListReleasesRequest) -> ListReleasesResponse: releases::list_releases(&caller, &asked);
     get_release(GetReleaseRequest) -> GetReleaseResponse: releases::get_release(&caller, asked).await;
     set_rollout_policy(SetRolloutPolicyRequest) -> SetRolloutPolicyResponse:
@@ -222,8 +201,6 @@ calls! {
     list_objects(ListObjectsRequest) -> ListObjectsResponse: objects::list_objects(&caller, asked).await;
     get_objects(GetObjectsRequest) -> GetObjectsResponse: objects::get_objects(&caller, asked).await;
     list_references(ListReferencesRequest) -> ListReferencesResponse: objects::list_references(&caller, asked).await;
-    change_id_list(ChangeIdListRequest) -> IdListChanged: writes::change_id_list(&caller, asked).await;
-    delete_id_list(DeleteIdListRequest) -> IdListChanged: writes::delete_id_list(&caller, asked).await;
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse: id_lists::list_id_lists(&caller, &asked).await;
     get_id_list(GetIdListRequest) -> BoxStream<'static, Result<IdListPart, Status>>:
         id_lists::get_id_list(&caller, &asked).await;

@@ -134,7 +134,6 @@ pub mod rule {
         RESTORE_SOURCE = "restore/source";
         QUEUE_DROPPED = "queue/dropped";
         QUEUE_UNDOES = "queue/undoes";
-        ROLLOUT_NO_POLICY = "rollout/no-policy";
         ROLLOUT_SCHEDULE = "rollout/schedule";
         RULES_COUNTRY = "rules/country";
         RULES_IGNORED = "rules/ignored";

@@ -28,7 +28,7 @@ pub struct Method {
 impl Method {
     pub const FETCH: Self = Self { path: "/meridian.config.v1.ConfigService/GetConfig", is_stream: false };
     pub const WATCH: Self = Self { path: "/meridian.config.v1.ConfigService/WatchConfig", is_stream: true };
-    pub const PUBLISH: Self = Self { path: "/meridian.admin.v1.AdminService/Publish", is_stream: false };
+    pub const WRITE: Self = Self { path: "/meridian.admin.v2.AdminService/Write", is_stream: false };
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -94,10 +94,8 @@ async fn publish_oversized_document_is_refused() {
         assert!(refused.message().len() < MESSAGE_BYTES);
         assert_eq!(cluster.version(&environment.environment), 1);
     }
-    let mut largest = bearer(&cluster.operator_token, publish(DOCUMENT_BYTES));
-    largest.metadata_mut().insert("meridian-accept", "format".parse().unwrap());
-    let taken = admin.publish(largest).await;
-    assert_eq!(taken.unwrap().into_inner().release.unwrap().version, 2);
+    cluster.publish(&environment.environment, "json", padded(DOCUMENT_BYTES), &["--accept", "format"]).ok();
+    assert_eq!(cluster.version(&environment.environment), 2);
 }
 
 #[tokio::test]

@@ -2,7 +2,7 @@
 
 mod backups;
 mod changes;
-mod metadata;
+mod publish;
 mod scenario;
 
 use std::collections::BTreeSet;

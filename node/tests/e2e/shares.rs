@@ -7,10 +7,11 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use futures::{StreamExt as _, stream};
 use http_body_util::StreamBody;
 use meridian_proto::admin::{
-    ChangeIdListRequest, CreateEnvironmentRequest, PublishRequest, TailEventsRequest,
+    CreateEnvironmentRequest, PublishRequest, TailEventsRequest, admin_service_client,
 };
-use meridian_proto::admin_v2::GetProjectsRequest;
 use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
+use meridian_proto::admin_v2::write_request::What;
+use meridian_proto::admin_v2::{GetProjectsRequest, ListChange, WriteRequest};
 use meridian_proto::config::Format;
 use serde_json::Value;
 use tokio::runtime::Runtime;
@@ -57,10 +58,11 @@ impl<'a> Tenant<'a> {
     /// Each client repeats one of the calls.
     fn flood(&self, runtime: &Runtime, calls: &[Call], clients: usize) -> Flood {
         let sent = Arc::new(AtomicU64::new(0));
-        let connections = (0..8).map(|_| runtime.block_on(admin(self.cluster.solo()))).collect::<Vec<_>>();
+        let connections = (0..8).map(|_| runtime.block_on(channel(self.cluster.solo()))).collect::<Vec<_>>();
         let mut running = JoinSet::new();
         for (&call, connection) in calls.iter().cycle().zip(connections.iter().cycle()).take(clients) {
-            let mut client = connection.clone();
+            let mut client = admin_service_client::AdminServiceClient::new(connection.clone());
+            let mut writer = AdminServiceClient::new(connection.clone());
             let (project, token, sent) = (self.project, self.token.clone(), sent.clone());
             let calling = async move {
                 loop {
@@ -77,14 +79,11 @@ impl<'a> Tenant<'a> {
                             client.create_environment(bearer(&token, request)).await.map(drop)
                         }
                         Call::Id => {
-                            let request = ChangeIdListRequest {
-                                project: project.to_owned(),
-                                environment: "live".to_owned(),
-                                name: "many".to_owned(),
-                                added: number.to_be_bytes()[2..].to_vec().into(),
-                                ..Default::default()
-                            };
-                            client.change_id_list(bearer(&token, request)).await.map(drop)
+                            let mut list = ListChange::default();
+                            list.name = "many".to_owned();
+                            list.added = number.to_be_bytes()[2..].to_vec().into();
+                            let request = WriteRequest::new(project, "live", What::List(list));
+                            writer.write(bearer(&token, request)).await.map(drop)
                         }
                         Call::Publish | Call::DryRun | Call::Refused => {
                             client.publish(bearer(&token, publish)).await.map(drop)

@@ -1,21 +1,19 @@
 //! `AdminService`.
 
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2::Mode;
 use meridian_proto::config::Format;
 use tonic::Code::{
     AlreadyExists, FailedPrecondition, InvalidArgument, NotFound, PermissionDenied, Unauthenticated,
 };
+use tonic::metadata::MetadataMap;
 
 use crate::client::*;
-use crate::node::{KEY, Node, accepting_all, bearing, operator, publish, refusal};
+use crate::node::{KEY, Node, accepting_all, bearing, operator, publish, refusal, rollback, write_document};
 use crate::statsig::PROJECT;
 
 /// Repeats a change under one id.
 pub(crate) const ID: &str = "67e55044-10b1-426f-9247-bb680e5fe0c8";
-
-pub(crate) fn rollback(to_version: u64) -> RollbackRequest {
-    RollbackRequest { project: shop(), environment: live(), to_version, ..Default::default() }
-}
 
 #[tokio::test]
 async fn admin_api_requires_operator_token() {
@@ -44,8 +42,8 @@ async fn release_is_published_listed_and_rolled_back() {
     assert!(first.author.starts_with("operator-") && first.time_ms > 0 && answer.revision > 0);
     let second = node.publish(Format::Json, "2").await;
 
-    let request = RollbackRequest { message: "oops".to_owned(), ..rollback(0) };
-    let third = admin.rollback(operator(request)).await.unwrap().into_inner().release.unwrap();
+    let request = rollback(0).with_options(|it| it.message = "oops".to_owned());
+    let third = node.submit(request).await.unwrap().release.unwrap();
     assert_eq!((third.version, third.rollback_of, third.message.as_str()), (3, 1, "oops"));
     assert_eq!((&third.digest, third.size_bytes), (&first.digest, 1));
     assert!(third.time_ms > second.time_ms);
@@ -86,14 +84,18 @@ async fn retried_change_gets_first_response() {
     let refused = admin.publish(operator(reused)).await.unwrap_err();
     assert_eq!((refused.code(), refusal(&refused).reason.as_str()), (InvalidArgument, "request-id-reused"));
 
-    let request_id = "67e55044-10b1-426f-9247-bb680e5fe0c9".to_owned();
-    let change = || RollbackRequest { request_id: request_id.clone(), ..rollback(0) };
-    let back = admin.rollback(operator(change())).await.unwrap().into_inner().release;
+    let request_id = "67e55044-10b1-426f-9247-bb680e5fe0c9";
+    let with_id = |id: &str| {
+        let mut request = rollback(0);
+        request.request_id = id.to_owned();
+        request
+    };
+    let back = node.submit(with_id(request_id)).await.unwrap().release;
     assert_eq!(back.as_ref().map(|release| (release.version, release.rollback_of)), Some((3, 1)));
-    assert_eq!(admin.rollback(operator(change())).await.unwrap().into_inner().release, back);
-    for request_id in [request_id.clone(), ID.to_owned()] {
-        let reused = RollbackRequest { request_id, message: "other".to_owned(), ..rollback(0) };
-        let refused = admin.rollback(operator(reused)).await.unwrap_err();
+    assert_eq!(node.submit(with_id(request_id)).await.unwrap().release, back);
+    for request_id in [request_id, ID] {
+        let reused = with_id(request_id).with_options(|it| it.message = "other".to_owned());
+        let refused = node.submit(reused).await.unwrap_err();
         assert_eq!(refusal(&refused).reason, "request-id-reused");
     }
     node.stop().await;
@@ -102,40 +104,68 @@ async fn retried_change_gets_first_response() {
 #[tokio::test]
 async fn default_rollback_skips_rolled_back_releases() {
     let node = Node::start().await;
-    let mut admin = node.admin();
     for document in ["works", "broken", "broken"] {
         node.publish(Format::Json, &format!("\"{document}\"")).await;
     }
-    let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
+    let back = node.submit(rollback(0)).await.unwrap().release.unwrap();
     assert_eq!((back.version, back.rollback_of), (3, 1));
-    let again = admin.rollback(operator(rollback(0))).await.unwrap_err();
+    let again = node.submit(rollback(0)).await.unwrap_err();
     assert_eq!((again.code(), &*refusal(&again).reason), (FailedPrecondition, "no-earlier-version"));
     node.publish(Format::Json, "\"broken too\"").await;
-    let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
+    let back = node.submit(rollback(0)).await.unwrap().release.unwrap();
     assert_eq!((back.version, back.rollback_of), (5, 3));
-    let named = admin.rollback(operator(rollback(2))).await.unwrap().into_inner().release.unwrap();
+    let named = node.submit(rollback(2)).await.unwrap().release.unwrap();
     assert_eq!((named.version, named.rollback_of), (6, 2), "an explicit version is restored");
     node.stop().await;
 }
 
 #[tokio::test]
-async fn format_change_requires_accept_metadata() {
+async fn option_in_metadata_is_refused_and_changes_nothing() {
+    let node = Node::start().await;
+    for (key, value, field) in [
+        ("meridian-accept", "format", "options.accept"),
+        ("meridian-rollout", "replace", "options.when_busy"),
+        ("meridian-policy-bin", "c2xvdw", "options.policy"),
+        ("meridian-reason-bin", "d2h5", "options.reason"),
+    ] {
+        let add_option = |metadata: &mut MetadataMap| {
+            let mut headers = std::mem::take(metadata).into_headers();
+            headers.insert(key, value.parse().unwrap());
+            *metadata = MetadataMap::from_headers(headers);
+        };
+        let (mut plain, mut write) =
+            (operator(publish(Format::Json, "1")), operator(write_document(Format::Json, "1")));
+        add_option(plain.metadata_mut());
+        add_option(write.metadata_mut());
+        for refused in
+            [node.admin().publish(plain).await.unwrap_err(), node.admin_v2().write(write).await.unwrap_err()]
+        {
+            assert_refused(&refused, InvalidArgument, key);
+            assert!(refused.message().contains(field), "{refused}");
+        }
+    }
+    assert_eq!(node.publish(Format::Json, "2").await.version, 1, "nothing was published before");
+    node.stop().await;
+}
+
+#[tokio::test]
+async fn format_change_must_be_accepted() {
     let node = Node::start().await;
     let mut admin = node.admin();
     let first = || PublishRequest { request_id: ID.to_owned(), ..publish(Format::Statsig, PROJECT) };
     let made = admin.publish(operator(first())).await.unwrap().into_inner().release;
-    for validate_only in [true, false] {
-        let json = || PublishRequest { validate_only, ..publish(Format::Json, PROJECT) };
-        let refused = admin.publish(operator(json())).await.unwrap_err();
+    for mode in [Mode::DryRun, Mode::Unspecified] {
+        let json = || write_document(Format::Json, PROJECT).with_options(|it| it.set_mode(mode));
+        let refused = node.submit(json()).await.unwrap_err();
         assert_eq!((refused.code(), &*refusal(&refused).reason), (FailedPrecondition, "format-change"));
         assert!(refused.message().contains("is statsig and becomes json"), "{refused}");
-        let accepted = admin.publish(accepting_all(operator(json()))).await.unwrap().into_inner();
+        let accepted = node.submit(accepting_all(json())).await.unwrap();
         assert_eq!(accepted.release.unwrap().version, 2);
     }
     assert_eq!(admin.publish(operator(first())).await.unwrap().into_inner().release, made, "a repeat");
-    let refused = admin.rollback(operator(rollback(1))).await.unwrap_err();
+    let refused = node.submit(rollback(1)).await.unwrap_err();
     assert_eq!(refusal(&refused).findings[0].rule, "change/format");
-    let back = admin.rollback(operator(rollback(0))).await.unwrap().into_inner().release.unwrap();
+    let back = node.submit(rollback(0)).await.unwrap().release.unwrap();
     assert_eq!((back.version, back.format()), (3, Format::Statsig), "the same bytes as they were meant");
     node.stop().await;
 }
@@ -183,7 +213,7 @@ async fn invalid_change_is_refused_with_reason() {
     assert_eq!(invalid.reason, "invalid-document");
     assert!(invalid.findings.iter().any(|finding| finding.rule.starts_with("statsig/")), "{invalid:?}");
 
-    assert_refused(&admin.rollback(operator(rollback(9))).await.unwrap_err(), NotFound, "no version 9");
+    assert_refused(&node.submit(rollback(9)).await.unwrap_err(), NotFound, "no version 9");
     let request = CreateProjectRequest { project: shop(), ..Default::default() };
     assert_refused(&admin.create_project(operator(request)).await.unwrap_err(), AlreadyExists, "shop");
     assert_eq!(node.publish(Format::Json, "1").await.version, 1, "nothing was published before");

@@ -6,7 +6,9 @@ use bytes::Bytes;
 use futures::future::select_all;
 use h2::SendStream;
 use h2::client::ResponseFuture;
-use meridian_proto::admin::{ChangeObjectsRequest, GetReleaseRequest, ObjectChange, PublishRequest, Role};
+use meridian_proto::admin::{GetReleaseRequest, ObjectChange, PublishRequest, Role};
+use meridian_proto::admin_v2::Objects;
+use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::config::Format;
 use meridian_serve::config::Limits;
 use prost::Message as _;
@@ -16,7 +18,7 @@ use tonic_health::pb::health_client::HealthClient;
 
 use crate::client::*;
 use crate::daemon::until;
-use crate::node::{Node, OPERATOR, bearing, limits, next, publish};
+use crate::node::{Node, OPERATOR, bearing, limits, next, publish, write};
 
 /// Sends the head of a dry run on a connection of its own.
 async fn open(node: &Node, method: &str, token: &str) -> (ResponseFuture, SendStream<Bytes>) {
@@ -122,9 +124,9 @@ async fn unread_responses_hold_only_their_share() {
 #[tokio::test]
 async fn message_of_countless_items_is_refused_undecoded() {
     let node = Node::start().await;
-    let request =
-        ChangeObjectsRequest { changes: vec![ObjectChange::default(); 70_000], ..Default::default() };
-    let refused = node.admin().change_objects(bearing(request, OPERATOR)).await.unwrap_err();
+    let mut objects = Objects::default();
+    objects.changes = vec![ObjectChange::default(); 70_000];
+    let refused = node.submit(write(What::Objects(objects))).await.unwrap_err();
     assert_refused(&refused, Code::OutOfRange, "more than 65536 items");
     node.stop().await;
 }

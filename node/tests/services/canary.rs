@@ -4,10 +4,9 @@ use meridian_model::Digest;
 use meridian_proto::admin::change_rollout_request::Action;
 use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin::rollout_policy::Stage;
-use meridian_proto::admin::{
-    ChangeObjectsRequest, ChangeRolloutRequest, ObjectChange, Role, RolloutPolicy, SetRolloutPolicyRequest,
-};
+use meridian_proto::admin::{ChangeRolloutRequest, Role, RolloutPolicy, SetRolloutPolicyRequest};
 use meridian_proto::admin_v2::admin_service_client::AdminServiceClient;
+use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::admin_v2::{IssueKeyRequest, KeyKind};
 use meridian_proto::config::{Format, WatchConfigRequest, WatchConfigResponse};
 use meridian_proto::flagd::SyncFlagsRequest;
@@ -18,7 +17,7 @@ use tonic::{Code, Streaming};
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, Daemon, get, until};
 use crate::edges::{EDGES, Edge};
-use crate::node::{KEY, Node, bearing, is_silent, next, operator};
+use crate::node::{KEY, Node, bearing, is_silent, next, operator, write};
 use crate::targets::{flag_set, project};
 
 const WHOLE: &str = "secret-of-the-canary";
@@ -172,15 +171,7 @@ async fn each_stream_of_one_fan_out_gets_its_own_document() {
 
     // A switch makes one version for those that have the rollout and one for the others, and wakes all streams at once.
     let switch = async |is_on| {
-        let changes = vec![ObjectChange { id: "ours".to_owned(), change: Some(Change::Enabled(is_on)) }];
-        let request = ChangeObjectsRequest {
-            project: shop(),
-            environment: live(),
-            changes,
-            now_reason: "why".to_owned(),
-            ..Default::default()
-        };
-        node.admin().change_objects(operator(request)).await.unwrap();
+        node.submit(write(What::change("ours", Change::Enabled(is_on))).now("why")).await.unwrap();
     };
     let expect = async |stream: &mut Streaming<WatchConfigResponse>, key, version: u64| {
         let message = next(stream).await.unwrap();

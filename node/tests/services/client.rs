@@ -6,6 +6,7 @@ use meridian_client::{Keepalive, Options};
 use meridian_model::KeyHash;
 use meridian_proto::admin::admin_service_client::AdminServiceClient;
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2::{WriteRequest, WriteResponse};
 use meridian_proto::config::config_service_client::ConfigServiceClient;
 use meridian_proto::config::{
     Format, GetConfigRequest, GetConfigResponse, Release, WatchConfigRequest, WatchConfigResponse,
@@ -17,7 +18,7 @@ use meridian_testing::DEADLINE;
 use tonic::transport::{Channel, Endpoint};
 use tonic::{Code, Status, Streaming};
 
-use crate::node::{KEY, accepting_all, bearing, next, operator, publish};
+use crate::node::{KEY, accepting_all, bearing, next, operator, write_document};
 
 /// Each call opens its own connection.
 pub(crate) trait GrpcServer {
@@ -72,10 +73,13 @@ pub(crate) trait GrpcServer {
         made.unwrap().into_inner().operator.unwrap()
     }
 
+    async fn submit(&self, request: WriteRequest) -> Result<WriteResponse, Status> {
+        self.admin_v2().write(operator(request)).await.map(tonic::Response::into_inner)
+    }
+
     /// Publishes to `shop/live`, accepting another format and an empty document.
     async fn publish(&self, format: Format, document: &str) -> Release {
-        let request = accepting_all(operator(publish(format, document)));
-        self.admin().publish(request).await.unwrap().into_inner().release.unwrap()
+        self.submit(accepting_all(write_document(format, document))).await.unwrap().release.unwrap()
     }
 
     /// Fetches `shop/live`.

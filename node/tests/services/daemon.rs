@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use futures::FutureExt as _;
 use meridian::server::{self, Listeners, Stop, edge};
-use meridian_client::{Accept, Client, PublishOptions};
+use meridian_client::{Accept, Client};
 use meridian_proto::admin::{
     ClusterStatusRequest, ClusterStatusResponse, CreateEnvironmentRequest, CreateProjectRequest,
 };
@@ -22,7 +22,7 @@ use tokio::task::JoinHandle;
 use crate::builder;
 use crate::builder::ports::Addresses;
 use crate::client::*;
-use crate::node::{KEY, OPERATOR, operator, publish};
+use crate::node::{KEY, OPERATOR, operator, write_document};
 
 /// A slow machine must not make a node count as stale or end a stream.
 const PATIENT_SETTINGS: [(&str, &str); 3] = [
@@ -153,8 +153,9 @@ impl Cluster {
     }
 
     pub(crate) async fn publish(&self, format: Format, document: &str) -> Release {
-        let options = PublishOptions::accepting(&[Accept::Format, Accept::Emptied, Accept::Fault]);
-        self.client().publish_with(publish(format, document), options).await.unwrap().release
+        let accepted = [Accept::Format, Accept::Emptied, Accept::Fault].map(|it| it.as_str().to_owned());
+        let request = write_document(format, document).with_options(|it| it.accept = accepted.into());
+        self.client().write(request).await.unwrap().release.unwrap()
     }
 
     pub(crate) async fn stop(mut self) {

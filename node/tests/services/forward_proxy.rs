@@ -4,7 +4,6 @@ use std::net::SocketAddr;
 
 use axum::http::Request;
 use http_body_util::BodyExt as _;
-use meridian_proto::admin::RollbackRequest;
 use meridian_proto::config::Format;
 use serde_json::{Value, json};
 use tonic::transport::Endpoint;
@@ -13,7 +12,7 @@ use tower::ServiceExt as _;
 use crate::client::*;
 use crate::daemon::{Cluster, post};
 use crate::http::unpacked;
-use crate::node::{KEY, operator};
+use crate::node::{KEY, operator, rollback};
 use crate::statsig_http::gates;
 
 #[derive(Debug, PartialEq)]
@@ -99,8 +98,7 @@ async fn forward_proxy_follows_releases_and_rollback_until_revocation() {
         cluster.publish(Format::Statsig, &gates(count)).await;
         expect(count).await;
     }
-    let rollback = RollbackRequest { project: shop(), environment: live(), ..Default::default() };
-    node.admin().rollback(operator(rollback)).await.unwrap();
+    node.submit(rollback(0)).await.unwrap();
     expect(200).await;
 
     // The proxy sends events without a content type, and gives the answer to its SDK.

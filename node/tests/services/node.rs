@@ -9,6 +9,8 @@ use meridian::server::supervisor::Supervisor;
 use meridian::server::{Frontend, Listeners};
 use meridian_control::http::console;
 use meridian_proto::admin::PublishRequest;
+use meridian_proto::admin_v2::WriteRequest;
+use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::config::Format;
 use meridian_replication::Handle;
 use meridian_serve::config::{self, Limits};
@@ -150,9 +152,28 @@ pub(crate) fn operator<T>(message: T) -> Request<T> {
     bearing(message, OPERATOR)
 }
 
-pub(crate) fn accepting_all<T>(mut request: Request<T>) -> Request<T> {
-    request.metadata_mut().insert("meridian-accept", "format, emptied".parse().unwrap());
-    request
+/// A write to `shop/live`.
+pub(crate) fn write(what: What) -> WriteRequest {
+    WriteRequest::new(shop(), live(), what)
+}
+
+pub(crate) fn write_document(format: Format, document: &str) -> WriteRequest {
+    write(What::document(meridian_model::Format::from_proto(format.into()).unwrap(), document.to_owned()))
+}
+
+pub(crate) fn rollback(to_version: u64) -> WriteRequest {
+    write(What::rollback(to_version))
+}
+
+pub(crate) fn create_list(name: &str) -> WriteRequest {
+    let mut list = meridian_proto::admin_v2::ListChange::default();
+    list.name = name.to_owned();
+    write(What::List(list))
+}
+
+/// Accepts another format and an empty document.
+pub(crate) fn accepting_all(request: WriteRequest) -> WriteRequest {
+    request.with_options(|it| it.accept = vec!["format".to_owned(), "emptied".to_owned()])
 }
 
 pub(crate) fn bearing<T>(message: T, credential: &str) -> Request<T> {

@@ -7,15 +7,14 @@ use meridian_client::bundle::{Bundle, PublicKey};
 use meridian_proto::admin::change_rollout_request::Action;
 use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin::rollout_policy::Stage;
-use meridian_proto::admin::{
-    ChangeObjectsRequest, ChangeRolloutRequest, ObjectChange, Role, RolloutPolicy, SetRolloutPolicyRequest,
-};
+use meridian_proto::admin::{ChangeRolloutRequest, Role, RolloutPolicy, SetRolloutPolicyRequest};
+use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::config::Format;
 
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, get, until};
 use crate::edges::{EDGES, Edge};
-use crate::node::{KEY, operator};
+use crate::node::{KEY, operator, write};
 
 async fn ask(address: SocketAddr, path: &str, headers: &[(&str, &str)]) -> Answer {
     let bearer = format!("Bearer {KEY}");
@@ -82,14 +81,7 @@ async fn regions_of_a_rollout_differ_in_each_http_route() {
     assert!(refused.status == 503 && refused.body.contains("ask a member"), "{refused:?}");
 
     // A switch reaches the client of version 2 too, and does not open that version to other regions.
-    let request = ChangeObjectsRequest {
-        project: shop(),
-        environment: live(),
-        changes: vec![ObjectChange { id: "cart".to_owned(), change: Some(Change::Enabled(false)) }],
-        now_reason: "why".to_owned(),
-        ..Default::default()
-    };
-    node.admin().change_objects(operator(request)).await.unwrap();
+    node.submit(write(What::change("cart", Change::Enabled(false))).now("why")).await.unwrap();
     serve([4, 3]).await;
     let http = node.listen.http;
     for (path, status) in [("config", 200), ("versions/1", 200), ("versions/2", 404), ("versions/3", 200)] {

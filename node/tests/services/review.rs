@@ -7,13 +7,13 @@ use meridian_proto::config::Format;
 use meridian_testing::DEADLINE;
 use tonic::Code;
 
-use crate::admin::{ID, rollback};
+use crate::admin::ID;
 use crate::client::*;
 use crate::daemon::Cluster;
-use crate::node::{Node, accepting_all, operator, publish, refusal};
+use crate::node::{Node, accepting_all, operator, publish, refusal, rollback};
 
 #[tokio::test]
-async fn emptied_document_requires_accept_metadata() {
+async fn emptied_document_must_be_accepted() {
     let node = Node::start().await;
     let mut admin = node.admin();
     let first = || operator(PublishRequest { request_id: ID.to_owned(), ..publish(Format::Json, "{}") });
@@ -25,9 +25,9 @@ async fn emptied_document_requires_accept_metadata() {
         assert_eq!(refusal(&refused).findings[0].rule, "change/emptied");
     }
     assert_eq!(admin.publish(first()).await.unwrap().into_inner().release.unwrap().version, 1, "a repeat");
-    let refused = admin.rollback(operator(rollback(1))).await.unwrap_err();
+    let refused = node.submit(rollback(1)).await.unwrap_err();
     assert_refused(&refused, Code::FailedPrecondition, "becomes empty");
-    let accepted = admin.rollback(accepting_all(operator(rollback(1)))).await.unwrap().into_inner();
+    let accepted = node.submit(accepting_all(rollback(1))).await.unwrap();
     assert_eq!(accepted.release.unwrap().version, 3);
     node.stop().await;
 }
@@ -42,7 +42,7 @@ async fn served_document_makes_no_version_and_its_repeat_undoes_nothing() {
             admin.publish(operator(PublishRequest { validate_only, ..same() })).await.unwrap().into_inner();
         assert_eq!((answer.release.unwrap().version, &*answer.warnings[0].rule), (1, "change/none"));
     }
-    assert_eq!(admin.rollback(operator(rollback(1))).await.unwrap().into_inner().release.unwrap().version, 1);
+    assert_eq!(node.submit(rollback(1)).await.unwrap().release.unwrap().version, 1);
     let outdated = PublishRequest { expect_version: Some(0), ..publish(Format::Json, "1") };
     assert_eq!(refusal(&admin.publish(operator(outdated)).await.unwrap_err()).reason, "version-conflict");
 

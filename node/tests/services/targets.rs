@@ -9,6 +9,7 @@ use meridian_client::bundle::Bundle;
 use meridian_client::subscription::Source;
 use meridian_model::{Digest, KeyHash};
 use meridian_proto::admin::*;
+use meridian_proto::admin_v2::write_request::What;
 use meridian_proto::config::{Demand, Format, GetConfigRequest, WatchConfigRequest};
 use meridian_proto::flagd::flag_sync_service_client::FlagSyncServiceClient;
 use meridian_proto::flagd::{FetchAllFlagsRequest, SyncFlagsRequest};
@@ -20,7 +21,10 @@ use tonic::{Code, Status};
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, get, until};
 use crate::edges::{EDGES, Edge};
-use crate::node::{KEY, Node, accepting_all, bearing, next, operator, publish, refusal};
+use crate::node::{
+    KEY, Node, accepting_all, bearing, create_list, next, operator, publish, refusal, rollback, write,
+    write_document,
+};
 
 const WEB: &str = "secret-of-the-web-shop";
 const LIVE: &str = "/v1/projects/shop/environments/live";
@@ -142,13 +146,7 @@ async fn bound_key_reads_only_its_payload_in_every_protocol() {
     node.add_operator(EDGES, Role::Edge, &[]).await;
     let edge = Edge::start(&[node.address]);
     for name in ["ours", "theirs"] {
-        let list = ChangeIdListRequest {
-            project: shop(),
-            environment: live(),
-            name: name.into(),
-            ..Default::default()
-        };
-        node.admin().change_id_list(operator(list)).await.unwrap();
+        node.submit(create_list(name)).await.unwrap();
     }
     let request = PublishRequest { message: "theirs".into(), ..publish(Format::Statsig, &project(1, 1)) };
     node.admin().publish(operator(request)).await.unwrap();
@@ -289,18 +287,12 @@ async fn change_reports_pulled_objects_empty_targets_and_reached_keys() {
     bind(&node, new_key(WEB, None)).await.unwrap();
     assert_eq!(warned(project(1, 0)).await, [""; 0]);
 
-    let changes =
-        vec![ObjectChange { id: "shared".into(), change: Some(object_change::Change::Enabled(false)) }];
-    let request =
-        ChangeObjectsRequest { project: shop(), environment: live(), changes, ..Default::default() };
-    let reached = node.admin().change_objects(operator(request)).await.unwrap().into_inner().targets;
+    let switch = write(What::change("shared", object_change::Change::Enabled(false)));
+    let reached = node.submit(switch).await.unwrap().targets;
     assert_eq!(reached, ["web", ""].map(|name| Reached { name: name.into(), keys: 1 }));
 
     let untargeted = project(0, 0).replace("[\"web\"]", "[]");
-    node.admin()
-        .rollback(operator(RollbackRequest { project: shop(), environment: live(), ..Default::default() }))
-        .await
-        .unwrap();
+    node.submit(rollback(0)).await.unwrap();
     assert_eq!(warned(untargeted).await, ["target/empty"]);
     let empty: Value = serde_json::from_slice(&node.read(WEB).await.unwrap().document).unwrap();
     assert_eq!(empty["feature_gates"], json!({}));
@@ -320,11 +312,8 @@ async fn document_without_index_never_reaches_bound_key() {
     assert_too_many(bind(&node, new_key(WEB, None)).await.unwrap_err());
     node.publish(Format::Statsig, &project(0, 0)).await;
     bind_with_history(&node).await;
-    assert_too_many(
-        node.admin().publish(accepting_all(operator(publish(Format::Json, &huge)))).await.unwrap_err(),
-    );
-    let request = RollbackRequest { project: shop(), environment: live(), ..Default::default() };
-    assert_too_many(node.admin().rollback(operator(request)).await.unwrap_err());
+    assert_too_many(node.submit(accepting_all(write_document(Format::Json, &huge))).await.unwrap_err());
+    assert_too_many(node.submit(rollback(0)).await.unwrap_err());
     assert_eq!(fetch(node.http, &format!("{LIVE}/versions/1")).await.status, 503);
     node.stop().await;
 }

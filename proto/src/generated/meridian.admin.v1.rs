@@ -648,41 +648,6 @@ pub struct ListReferencesResponse {
     #[prost(string, tag = "4")]
     pub id: ::prost::alloc::string::String,
 }
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ChangeObjectsRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub environment: ::prost::alloc::string::String,
-    /// 1 to 10,000.
-    #[prost(message, repeated, tag = "3")]
-    pub changes: ::prost::alloc::vec::Vec<ObjectChange>,
-    /// Compare-and-set: each named object must be as in this version. 0 compares nothing.
-    #[prost(uint64, tag = "4")]
-    pub based_on_version: u64,
-    #[prost(string, tag = "5")]
-    pub message: ::prost::alloc::string::String,
-    /// Dry run. Any member answers it, also to a reader.
-    #[prost(bool, tag = "6")]
-    pub validate_only: bool,
-    #[prost(string, tag = "7")]
-    pub request_id: ::prost::alloc::string::String,
-    /// The format of an environment's first release.
-    #[prost(enumeration = "super::super::config::v1::Format", tag = "8")]
-    pub format: i32,
-    /// Changes all regions at once, for this reason. A running rollout goes on with the change.
-    #[prost(string, tag = "9")]
-    pub now_reason: ::prost::alloc::string::String,
-    /// The checks to override, each by the last part of its rule.
-    #[prost(string, repeated, tag = "11")]
-    pub accept: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Allows the document that the last revert took away. Switches never need it.
-    #[prost(bool, tag = "12")]
-    pub again: bool,
-    /// The reason for `accept` and `again`.
-    #[prost(string, tag = "13")]
-    pub reason: ::prost::alloc::string::String,
-}
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ObjectChange {
     #[prost(string, tag = "1")]
@@ -708,34 +673,6 @@ pub mod object_change {
         #[prost(uint64, tag = "6")]
         AsInVersion(u64),
     }
-}
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct ChangeObjectsResponse {
-    /// Absent: all of it was so already. During a rollout, the lowest version that a region serves with the change.
-    #[prost(message, optional, tag = "1")]
-    pub release: ::core::option::Option<super::super::config::v1::Release>,
-    #[prost(message, repeated, tag = "2")]
-    pub changed: ::prost::alloc::vec::Vec<Changed>,
-    #[prost(message, repeated, tag = "3")]
-    pub warnings: ::prost::alloc::vec::Vec<Finding>,
-    /// A unified diff for each object, up to 256 KiB.
-    #[prost(string, tag = "4")]
-    pub diff: ::prost::alloc::string::String,
-    #[prost(uint64, tag = "5")]
-    pub revision: u64,
-    #[prost(message, repeated, tag = "6")]
-    pub targets: ::prost::alloc::vec::Vec<Reached>,
-    /// The version for `expect_version` and `based_on_version`.
-    #[prost(uint64, tag = "7")]
-    pub newest_version: u64,
-    /// If the change begins a rollout: the bake time until all regions have it, and until the rollout ends.
-    #[prost(uint64, tag = "8")]
-    pub everywhere_in_ms: u64,
-    #[prost(uint64, tag = "9")]
-    pub blocks_for_ms: u64,
-    /// For people: the rollout that begins, or the one that goes on.
-    #[prost(string, tag = "10")]
-    pub rollout: ::prost::alloc::string::String,
 }
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Changed {
@@ -807,29 +744,6 @@ pub struct GetReleaseResponse {
     pub release: ::core::option::Option<super::super::config::v1::Release>,
     #[prost(bytes = "bytes", tag = "2")]
     pub document: ::prost::bytes::Bytes,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RollbackRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub environment: ::prost::alloc::string::String,
-    /// The version to restore. 0: the newest whose document differs and that was not itself rolled back.
-    #[prost(uint64, tag = "3")]
-    pub to_version: u64,
-    #[prost(uint64, optional, tag = "4")]
-    pub expect_version: ::core::option::Option<u64>,
-    #[prost(string, tag = "5")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(string, tag = "6")]
-    pub request_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RollbackResponse {
-    #[prost(message, optional, tag = "1")]
-    pub release: ::core::option::Option<super::super::config::v1::Release>,
-    #[prost(uint64, tag = "2")]
-    pub revision: u64,
 }
 /// The stages of a rollout, how long each one bakes, and what is watched. Responses fill in all defaults.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1217,50 +1131,6 @@ pub struct IdList {
     pub checksum: u64,
     #[prost(uint64, tag = "4")]
     pub changed_at_ms: u64,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ChangeIdListRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub environment: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// Concatenated hashes, in ascending order and each once. They are in the list afterwards, even if `removed`
-    /// has them too.
-    #[prost(bytes = "bytes", tag = "4")]
-    pub added: ::prost::bytes::Bytes,
-    /// Hashes, as in `added`.
-    #[prost(bytes = "bytes", tag = "5")]
-    pub removed: ::prost::bytes::Bytes,
-    /// Also removes every id that is not in `added`.
-    #[prost(bool, tag = "6")]
-    pub replace: bool,
-    /// Refused with `id-list-conflict` unless the list has this checksum. A missing list has 0.
-    #[prost(fixed64, optional, tag = "7")]
-    pub expect_checksum: ::core::option::Option<u64>,
-    /// Without it, the removal of more than half of the list is refused with `mass-removal`.
-    #[prost(bool, tag = "8")]
-    pub accept_removal: bool,
-    /// For the audit log.
-    #[prost(string, tag = "9")]
-    pub message: ::prost::alloc::string::String,
-    #[prost(string, tag = "10")]
-    pub request_id: ::prost::alloc::string::String,
-}
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeleteIdListRequest {
-    #[prost(string, tag = "1")]
-    pub project: ::prost::alloc::string::String,
-    #[prost(string, tag = "2")]
-    pub environment: ::prost::alloc::string::String,
-    #[prost(string, tag = "3")]
-    pub name: ::prost::alloc::string::String,
-    /// Without it, a list that has ids is refused with `mass-removal`.
-    #[prost(bool, tag = "4")]
-    pub accept_removal: bool,
-    #[prost(string, tag = "5")]
-    pub request_id: ::prost::alloc::string::String,
 }
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct IdListChanged {
@@ -2779,14 +2649,12 @@ pub mod admin_service_client {
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "ListLimits"));
             self.inner.unary(req, path, codec).await
         }
-        /// Refused as `format-change` if it changes the format, or as `unaccepted-change` if it empties the document, unless the metadata
-        /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
-        /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
+        /// Publishes a document without options, which only `meridian.admin.v2.AdminService/Write` takes. Refused as `format-change` if
+        /// it changes the format, or as `unaccepted-change` if it empties the document. The document that is served already makes no
+        /// version: the response has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with
+        /// `validate_only`.
         ///
-        /// The version follows the environment's rollout policy, and the warning `rollout/schedule` says when each region
-        /// gets it. The metadata `meridian-policy-bin` names another policy. `meridian-rollout` lists options: `now` (all
-        /// regions at once; needs `meridian-reason-bin`), `again` (allows a reverted document), `replace` (aborts a running
-        /// rollout first) and `hint` (asks for the warning `rollout/no-policy`).
+        /// The version follows the environment's rollout policy, and the warning `rollout/schedule` says when each region gets it.
         pub async fn publish(
             &mut self,
             request: impl tonic::IntoRequest<super::PublishRequest>,
@@ -2885,32 +2753,6 @@ pub mod admin_service_client {
             let mut req = request.into_request();
             req.extensions_mut()
                 .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "GetRelease"));
-            self.inner.unary(req, path, codec).await
-        }
-        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply, except that
-        /// `to_version` 0 may change the format. Each metadata `meridian-warning-bin` of the response is a `Finding`.
-        pub async fn rollback(
-            &mut self,
-            request: impl tonic::IntoRequest<super::RollbackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RollbackResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Prost::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/meridian.admin.v1.AdminService/Rollback",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("meridian.admin.v1.AdminService", "Rollback"));
             self.inner.unary(req, path, codec).await
         }
         /// Creates, replaces or removes a policy. A running rollout keeps its copy of the old one.
@@ -3098,81 +2940,6 @@ pub mod admin_service_client {
             req.extensions_mut()
                 .insert(
                     GrpcMethod::new("meridian.admin.v1.AdminService", "ListReferences"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes objects in one release, or not at all. After `version-conflict` and `rollout-moved`, ask again with a new
-        /// request id.
-        pub async fn change_objects(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ChangeObjectsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeObjectsResponse>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Prost::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/meridian.admin.v1.AdminService/ChangeObjects",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("meridian.admin.v1.AdminService", "ChangeObjects"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
-        pub async fn change_id_list(
-            &mut self,
-            request: impl tonic::IntoRequest<super::ChangeIdListRequest>,
-        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Prost::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/meridian.admin.v1.AdminService/ChangeIdList",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("meridian.admin.v1.AdminService", "ChangeIdList"),
-                );
-            self.inner.unary(req, path, codec).await
-        }
-        pub async fn delete_id_list(
-            &mut self,
-            request: impl tonic::IntoRequest<super::DeleteIdListRequest>,
-        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = crate::codec::Prost::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/meridian.admin.v1.AdminService/DeleteIdList",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("meridian.admin.v1.AdminService", "DeleteIdList"),
                 );
             self.inner.unary(req, path, codec).await
         }
@@ -3747,14 +3514,12 @@ pub mod admin_service_server {
             tonic::Response<super::ListLimitsResponse>,
             tonic::Status,
         >;
-        /// Refused as `format-change` if it changes the format, or as `unaccepted-change` if it empties the document, unless the metadata
-        /// `meridian-accept: format,emptied` accepts that. The document that is served already makes no version: the response
-        /// has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with `validate_only`.
+        /// Publishes a document without options, which only `meridian.admin.v2.AdminService/Write` takes. Refused as `format-change` if
+        /// it changes the format, or as `unaccepted-change` if it empties the document. The document that is served already makes no
+        /// version: the response has its release and the warning `change/none`. Send the metadata `meridian-dry-run: true` with
+        /// `validate_only`.
         ///
-        /// The version follows the environment's rollout policy, and the warning `rollout/schedule` says when each region
-        /// gets it. The metadata `meridian-policy-bin` names another policy. `meridian-rollout` lists options: `now` (all
-        /// regions at once; needs `meridian-reason-bin`), `again` (allows a reverted document), `replace` (aborts a running
-        /// rollout first) and `hint` (asks for the warning `rollout/no-policy`).
+        /// The version follows the environment's rollout policy, and the warning `rollout/schedule` says when each region gets it.
         async fn publish(
             &self,
             request: tonic::Request<super::PublishRequest>,
@@ -3780,15 +3545,6 @@ pub mod admin_service_server {
             request: tonic::Request<super::GetReleaseRequest>,
         ) -> std::result::Result<
             tonic::Response<super::GetReleaseResponse>,
-            tonic::Status,
-        >;
-        /// Publishes a new release with the document of an old one. The `change/` rules of `Publish` apply, except that
-        /// `to_version` 0 may change the format. Each metadata `meridian-warning-bin` of the response is a `Finding`.
-        async fn rollback(
-            &self,
-            request: tonic::Request<super::RollbackRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::RollbackResponse>,
             tonic::Status,
         >;
         /// Creates, replaces or removes a policy. A running rollout keeps its copy of the old one.
@@ -3848,24 +3604,6 @@ pub mod admin_service_server {
             tonic::Response<super::ListReferencesResponse>,
             tonic::Status,
         >;
-        /// Changes objects in one release, or not at all. After `version-conflict` and `rollout-moved`, ask again with a new
-        /// request id.
-        async fn change_objects(
-            &self,
-            request: tonic::Request<super::ChangeObjectsRequest>,
-        ) -> std::result::Result<
-            tonic::Response<super::ChangeObjectsResponse>,
-            tonic::Status,
-        >;
-        /// Changes an ID list as a whole or not at all. Creates a missing list, unless `removed` has ids.
-        async fn change_id_list(
-            &self,
-            request: tonic::Request<super::ChangeIdListRequest>,
-        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status>;
-        async fn delete_id_list(
-            &self,
-            request: tonic::Request<super::DeleteIdListRequest>,
-        ) -> std::result::Result<tonic::Response<super::IdListChanged>, tonic::Status>;
         async fn list_id_lists(
             &self,
             request: tonic::Request<super::ListIdListsRequest>,
@@ -5114,51 +4852,6 @@ pub mod admin_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/meridian.admin.v1.AdminService/Rollback" => {
-                    #[allow(non_camel_case_types)]
-                    struct RollbackSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::RollbackRequest>
-                    for RollbackSvc<T> {
-                        type Response = super::RollbackResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::RollbackRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::rollback(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = RollbackSvc(inner);
-                        let codec = crate::codec::Prost::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/meridian.admin.v1.AdminService/SetRolloutPolicy" => {
                     #[allow(non_camel_case_types)]
                     struct SetRolloutPolicySvc<T: AdminService>(pub Arc<T>);
@@ -5461,141 +5154,6 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = ListReferencesSvc(inner);
-                        let codec = crate::codec::Prost::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/meridian.admin.v1.AdminService/ChangeObjects" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangeObjectsSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ChangeObjectsRequest>
-                    for ChangeObjectsSvc<T> {
-                        type Response = super::ChangeObjectsResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeObjectsRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::change_objects(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangeObjectsSvc(inner);
-                        let codec = crate::codec::Prost::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/meridian.admin.v1.AdminService/ChangeIdList" => {
-                    #[allow(non_camel_case_types)]
-                    struct ChangeIdListSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::ChangeIdListRequest>
-                    for ChangeIdListSvc<T> {
-                        type Response = super::IdListChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::ChangeIdListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::change_id_list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ChangeIdListSvc(inner);
-                        let codec = crate::codec::Prost::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/meridian.admin.v1.AdminService/DeleteIdList" => {
-                    #[allow(non_camel_case_types)]
-                    struct DeleteIdListSvc<T: AdminService>(pub Arc<T>);
-                    impl<
-                        T: AdminService,
-                    > tonic::server::UnaryService<super::DeleteIdListRequest>
-                    for DeleteIdListSvc<T> {
-                        type Response = super::IdListChanged;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::DeleteIdListRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as AdminService>::delete_id_list(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = DeleteIdListSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

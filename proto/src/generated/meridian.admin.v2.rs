@@ -135,20 +135,23 @@ pub struct Abort {
     #[prost(bool, tag = "2")]
     pub unless_retreat: bool,
 }
-/// Changes or deletes an ID list. The fields are those of `meridian.admin.v1.ChangeIdListRequest`. `Options.accept` with
-/// `removal` or `removed` allows the removal of more than half of the list.
+/// Changes an ID list as a whole or not at all, or deletes it. Creates a missing list, unless `removed` has ids. The removal of more
+/// than half of the list is refused as `mass-removal`, unless `Options.accept` has `removal` or `removed`.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ListChange {
     #[prost(string, tag = "1")]
     pub name: ::prost::alloc::string::String,
+    /// Concatenated hashes, in ascending order and each once. They are in the list afterwards, even if `removed` has them too.
     #[prost(bytes = "bytes", tag = "2")]
     pub added: ::prost::bytes::Bytes,
+    /// Hashes, as in `added`.
     #[prost(bytes = "bytes", tag = "3")]
     pub removed: ::prost::bytes::Bytes,
+    /// Also removes every id that is not in `added`.
     #[prost(bool, tag = "4")]
     pub replace: bool,
-    /// A source must set it.
+    /// Refused as `id-list-conflict` unless the list has this checksum. A missing list has 0. A source must set it.
     #[prost(fixed64, optional, tag = "5")]
     pub expect_checksum: ::core::option::Option<u64>,
     /// Deletes the list. The other fields, apart from `name`, are empty then.
@@ -391,9 +394,10 @@ pub struct WriteResponse {
     /// True if the environment has no rollout policy, and has not chosen `now`.
     #[prost(bool, tag = "8")]
     pub has_no_policy: bool,
-    /// For a change of objects: as in `meridian.admin.v1.ChangeObjectsResponse`.
+    /// For a change of objects, as are the next two fields.
     #[prost(message, repeated, tag = "9")]
     pub changed: ::prost::alloc::vec::Vec<super::v1::Changed>,
+    /// A unified diff for each object, up to 256 KiB.
     #[prost(string, tag = "10")]
     pub diff: ::prost::alloc::string::String,
     #[prost(message, repeated, tag = "11")]
@@ -1470,7 +1474,7 @@ pub struct PolicyAdditions {
     /// The names of up to 8 checks that each stage must pass after its bake time.
     #[prost(string, repeated, tag = "2")]
     pub required_checks: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// Only a leader of 0.6.0 reads this, because stops now always skip the stages. Revision 4, and state version 7.
+    /// Stored with the policy, but has no effect, because stops always skip the stages.
     #[prost(bool, tag = "3")]
     pub stops_now: bool,
 }
@@ -1710,7 +1714,7 @@ pub struct IssueKeyRequest {
     /// With KEY_KIND_JOB: the key stands in a web page, and reads the rules. Revision 4, and state version 7.
     #[prost(bool, tag = "5")]
     pub no_history: bool,
-    /// The key also reads releases that have been replaced. A rotation keeps that. A leader of 0.6.0 assumes it.
+    /// The key also reads releases that have been replaced. A rotation keeps that.
     #[prost(bool, tag = "6")]
     pub history: bool,
     /// Revision 5. Says that an imported token of Unleash is a backend token, which its form does not show.
@@ -1766,7 +1770,7 @@ pub struct IssueTokenRequest {
     #[prost(bool, tag = "7")]
     pub not_renewable: bool,
     /// The holder can extend the token, and make tokens that outlast it. Without this and `not_renewable`, only an admin's
-    /// rotation extends a token that expires. A leader of 0.6.0 assumes it.
+    /// rotation extends a token that expires.
     #[prost(bool, tag = "8")]
     pub renewable: bool,
     /// Revision 5. For a publisher.
@@ -2912,7 +2916,8 @@ pub mod admin_service_client {
         /// Changes what an environment serves. A write that a pin stops is refused as `object-conflict`, or as `reverted-before`
         /// for a take-back. The refusal has a finding `pin/stops` for each pin, whose path is the id of the object.
         /// Send the metadata `meridian-dry-run: true` with a dry run, because the node reserves room before it reads the message.
-        /// The request may be compressed with zstd.
+        /// The request may be compressed with zstd. If a change of objects is refused as `version-conflict` or `rollout-moved`, send it
+        /// again with a new request id.
         pub async fn write(
             &mut self,
             request: impl tonic::IntoRequest<super::WriteRequest>,
@@ -3736,7 +3741,8 @@ pub mod admin_service_server {
         /// Changes what an environment serves. A write that a pin stops is refused as `object-conflict`, or as `reverted-before`
         /// for a take-back. The refusal has a finding `pin/stops` for each pin, whose path is the id of the object.
         /// Send the metadata `meridian-dry-run: true` with a dry run, because the node reserves room before it reads the message.
-        /// The request may be compressed with zstd.
+        /// The request may be compressed with zstd. If a change of objects is refused as `version-conflict` or `rollout-moved`, send it
+        /// again with a new request id.
         async fn write(
             &self,
             request: tonic::Request<super::WriteRequest>,

@@ -1127,7 +1127,7 @@ pub struct IdListRef {
     #[prost(string, tag = "3")]
     pub name: ::prost::alloc::string::String,
 }
-/// The fields mean the same as in `meridian.admin.v1.ChangeIdListRequest`.
+/// The fields mean the same as in `meridian.admin.v2.ListChange`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ChangeIdList {
     #[prost(message, optional, tag = "1")]

@@ -293,7 +293,7 @@ pub struct KeyReports {
     pub rejecting: u32,
     #[prost(uint32, tag = "4")]
     pub turned: u32,
-    /// Connected clients that can report, and have neither accepted nor rejected the version. Absent from 0.6.0.
+    /// Connected clients that can report, and have neither accepted nor rejected the version.
     #[prost(uint32, optional, tag = "5")]
     pub unanswered: ::core::option::Option<u32>,
 }

@@ -2,7 +2,8 @@
 
 use anyhow::Context as _;
 use meridian_load::call::{Method, framed};
-use meridian_proto::config::{Format, WatchConfigRequest, WatchConfigResponse};
+use meridian_proto::config::{WatchConfigRequest, WatchConfigResponse};
+use meridian_proto::documents::Format;
 use meridian_proto::flagd::{SyncFlagsRequest, SyncFlagsResponse};
 use meridian_proto::statsig::config_spec_request::ApiVersion;
 use meridian_proto::statsig::{ConfigSpecRequest, ConfigSpecResponse};
@@ -60,7 +61,7 @@ impl Protocol {
             }
         };
         let publish = crate::writes::publish(name.to_owned(), format, document.into());
-        unary(Method::PUBLISH, Some(token.to_owned()), framed(&publish))
+        unary(Method::WRITE, Some(token.to_owned()), framed(&publish))
     }
 
     pub(super) fn document(self, message: &[u8]) -> anyhow::Result<String> {

@@ -10,11 +10,13 @@ use meridian_client::proto::admin::change_rollout_request::Action;
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin::rollout_policy::Stage;
 use meridian_client::proto::admin::{
-    ChangeObjectsRequest, ChangeRolloutRequest, CreateEnvironmentRequest, ObjectChange, PublishRequest,
-    RolloutPolicy, SetRolloutPolicyRequest, UseRolloutPolicyRequest,
+    ChangeRolloutRequest, CreateEnvironmentRequest, RolloutPolicy, SetRolloutPolicyRequest,
+    UseRolloutPolicyRequest,
 };
-use meridian_client::proto::config::Format;
-use meridian_client::{Client, Config, Error, Event, PublishOptions};
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::admin_v2::{WhenBusy, WriteRequest};
+use meridian_client::proto::documents::Format;
+use meridian_client::{Client, Config, Error, Event};
 use meridian_model::EnvironmentRef;
 use meridian_replication::simulation;
 use tokio::time::sleep;
@@ -37,14 +39,14 @@ pub(super) async fn run(workload: Workload, client: Client) {
         tokio::spawn(watch(workload.clone(), region));
     }
     let mut random = Random(workload.plan.seed.rotate_left(16));
-    let mut options = PublishOptions::default();
+    let mut next = staged();
     loop {
         // Refused while a rollout runs, unless it has options.
-        let _ = publish(&client, std::mem::take(&mut options)).await;
+        let _ = client.write(std::mem::replace(&mut next, staged())).await;
         sleep(Duration::from_millis(random.within(500..3_000))).await;
         match random.below(12) {
-            0 => options.replace = true,
-            1 => options = emergency(),
+            0 => next = next.with_options(|it| it.set_when_busy(WhenBusy::Replace)),
+            1 => next = document().now(REASON),
             2 => change(&client, Action::Advance).await,
             3..=4 => change(&client, Action::Abort).await,
             5 => change(&client, Action::Pause).await,
@@ -63,7 +65,7 @@ async fn prepare(workload: &Workload, client: &Client) -> Result<(), Error> {
     {
         return Err(error);
     }
-    publish(client, emergency()).await?;
+    client.write(document().now(REASON)).await?;
     let stages =
         workload.plan.regions()[1..].iter().map(|region| Stage { regions: vec![(*region).to_owned()] });
     let bake_ms = BAKE.as_secs() * 1_000;
@@ -79,22 +81,13 @@ async fn prepare(workload: &Workload, client: &Client) -> Result<(), Error> {
     client.use_rollout_policy(choice).await.map(drop)
 }
 
-fn emergency() -> PublishOptions {
-    let mut options = PublishOptions::default();
-    (options.now, options.reason) = (true, REASON.to_owned());
-    options
+fn document() -> WriteRequest {
+    let content = format!(r#"{{"flag":{{"enabled":true}},"id":"{}"}}"#, uuid::Uuid::new_v4());
+    WriteRequest::new(PROJECT, STAGED, What::document(Format::Json, content))
 }
 
-async fn publish(client: &Client, options: PublishOptions) -> Result<(), Error> {
-    let request = PublishRequest {
-        project: PROJECT.to_owned(),
-        environment: STAGED.to_owned(),
-        format: Format::Json.into(),
-        document: format!(r#"{{"flag":{{"enabled":true}},"id":"{}"}}"#, uuid::Uuid::new_v4()).into(),
-        message: if options.now { "" } else { STAGED }.to_owned(),
-        ..Default::default()
-    };
-    client.publish_with(request, options).await.map(drop)
+fn staged() -> WriteRequest {
+    document().with_options(|it| it.message = STAGED.to_owned())
 }
 
 async fn change(client: &Client, action: Action) {
@@ -109,14 +102,8 @@ async fn change(client: &Client, action: Action) {
 }
 
 async fn switch(client: &Client, enabled: bool) {
-    let request = ChangeObjectsRequest {
-        project: PROJECT.to_owned(),
-        environment: STAGED.to_owned(),
-        changes: vec![ObjectChange { id: "flag".to_owned(), change: Some(Change::Enabled(enabled)) }],
-        now_reason: REASON.to_owned(),
-        ..Default::default()
-    };
-    let _ = client.change_objects(request).await;
+    let switch = What::change("flag", Change::Enabled(enabled));
+    let _ = client.write(WriteRequest::new(PROJECT, STAGED, switch).now(REASON)).await;
 }
 
 /// Faults move this watch between regions that serve different versions.

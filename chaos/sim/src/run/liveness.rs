@@ -7,8 +7,10 @@ use std::time::Duration;
 use anyhow::ensure;
 use meridian_chaos::random::Random;
 use meridian_client::Client;
-use meridian_client::proto::admin::{CreateEnvironmentRequest, PublishRequest, SetPlacementRequest};
-use meridian_client::proto::config::Format;
+use meridian_client::proto::admin::{CreateEnvironmentRequest, SetPlacementRequest};
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::documents::Format;
 use meridian_replication::simulation::{self, DiskFault, Role};
 use tokio::time::sleep;
 
@@ -179,14 +181,9 @@ async fn operate(
     }
     loop {
         let noise: Vec<_> = (0..RANDOM_BYTES).map(|_| random.next_u64() as u8).collect();
-        let message = PublishRequest {
-            project: PROJECT.to_owned(),
-            environment: ENVIRONMENT.to_owned(),
-            format: Format::Json.into(),
-            document: format!("{{\"noise\":\"{}\"}}", hex::encode(noise)).into(),
-            ..Default::default()
-        };
-        match workload.operator(&sound, MAX_WAIT).publish(message).await {
+        let document = format!("{{\"noise\":\"{}\"}}", hex::encode(noise));
+        let message = WriteRequest::new(PROJECT, ENVIRONMENT, What::document(Format::Json, document));
+        match workload.operator(&sound, MAX_WAIT).write(message).await {
             Ok(_) => answers.borrow_mut().acknowledged += 1,
             Err(error) => answers.borrow_mut().last_error = error.to_string(),
         }

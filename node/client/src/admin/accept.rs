@@ -1,9 +1,5 @@
 //! The checks of a change that a caller can override.
 
-use tonic::Request;
-
-const METADATA_KEY: &str = "meridian-accept";
-
 /// An effect that a change has only if the caller accepts it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]
@@ -78,11 +74,5 @@ impl Accept {
     /// The value that overrides a rule, given by its name or by the last part of that.
     pub fn of_rule(rule: &str) -> Option<Self> {
         Self::ALL.iter().copied().find(|accept| rule.rsplit('/').next() == Some(accept.as_str()))
-    }
-
-    pub(crate) fn add_to<T>(self, request: &mut Request<T>) {
-        request
-            .metadata_mut()
-            .append(METADATA_KEY, tonic::metadata::MetadataValue::from_static(self.as_str()));
     }
 }

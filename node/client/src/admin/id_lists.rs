@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use meridian_proto::admin::{ChangeIdListRequest, GetIdListRequest, IdListChanged};
+use meridian_proto::admin::GetIdListRequest;
 use sha2::{Digest as _, Sha256};
 use tonic::Response;
 
-use super::send::{request_id, rpc};
 use crate::Client;
-use crate::change::Effect;
 use crate::read::ReadMode;
 use crate::response::Answer;
 use crate::stubs::Stubs;
@@ -46,7 +44,7 @@ impl IdSet {
         self.0.iter().fold(0, |sum, hash| sum.wrapping_add(*hash))
     }
 
-    /// The form that [`ChangeIdListRequest`] carries.
+    /// The form that [`ListChange`](meridian_proto::admin_v2::ListChange) carries.
     pub fn to_bytes(&self) -> Bytes {
         let packed = self.0.iter().map(|hash| hash.to_be_bytes()).map(|[_, _, packed @ ..]| packed);
         packed.collect::<Vec<_>>().into_flattened().into()
@@ -94,16 +92,6 @@ impl Client {
                 ids.replay(&entries);
             }
             Ok(ids)
-        })
-    }
-
-    /// Adds and removes ids, all or none. An attempt gets a further second for each megabyte.
-    pub fn change_id_list(&self, mut message: ChangeIdListRequest) -> Answer<'_, IdListChanged> {
-        Box::pin(async move {
-            let id = request_id(&mut message.request_id);
-            let bytes = message.added.len() + message.removed.len();
-            let send = rpc!(admin.change_id_list);
-            self.caller.upload(Effect::Change(&id), bytes, message, send).await
         })
     }
 }

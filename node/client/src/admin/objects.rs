@@ -1,18 +1,13 @@
-//! Admin calls for the objects in documents, such as gates and flags.
+//! Repeats a change of objects that another write has overtaken.
 
 use std::time::Duration;
 
-use meridian_proto::admin::{ChangeObjectsRequest, ChangeObjectsResponse};
 use meridian_proto::reason;
 use sha2::{Digest as _, Sha256};
 use tokio::time::Instant;
-use tonic::Request;
 
-use super::send::{mark_dry_run, request_id};
-use crate::call::{AnyRequest, AnyResponse, any_request, downcast};
+use crate::call::{AnyRequest, AnyResponse};
 use crate::change::Effect;
-use crate::response::Answer;
-use crate::stubs::Stubs;
 use crate::{Client, Error};
 
 /// Only a steady stream of whole publishes overtakes a change more often.
@@ -22,25 +17,6 @@ const MAX_REPEATS: usize = 5;
 const TURN_TIME: Duration = Duration::from_secs(3);
 
 impl Client {
-    /// Changes objects in one release, or only checks the change if `validate_only` is set.
-    ///
-    /// If a whole publish or the end of a rollout overtakes the change, the client asks again with a new request
-    /// id. That id follows from the one before, so a repeated call with the first id is still done at most once.
-    pub fn change_objects(&self, mut message: ChangeObjectsRequest) -> Answer<'_, ChangeObjectsResponse> {
-        let send = |stubs: Stubs, mut request: Request<ChangeObjectsRequest>| async move {
-            if request.get_ref().validate_only {
-                mark_dry_run(&mut request);
-            }
-            stubs.admin().change_objects(request).await
-        };
-        Box::pin(async move {
-            let id = request_id(&mut message.request_id);
-            let with_id =
-                |request_id| any_request(ChangeObjectsRequest { request_id, ..message.clone() }, send);
-            self.repeat_if_overtaken(id, message.validate_only, with_id).await.map(downcast)
-        })
-    }
-
     /// Sends a change of objects, and sends it again with the next request id if another write overtakes it.
     pub(super) async fn repeat_if_overtaken(
         &self,

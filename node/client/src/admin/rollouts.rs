@@ -24,8 +24,7 @@ impl Client {
         self.arrival(message)
     }
 
-    /// Like [`Client::describe_rollouts`], with the verdict on the version that the request names. A node of 0.6.0 gives
-    /// none, and is passed over if `needs` is 5.
+    /// Like [`Client::describe_rollouts`], with the verdict on the version that the request names.
     pub fn arrival(&self, mut message: DescribeRolloutsRequest) -> Answer<'_, DescribeRolloutsResponse> {
         message.needs = message.needs.max(NEEDS);
         Box::pin(self.caller.read_current(ReadMode::AfterChange, message, rpc!(admin_v2.describe_rollouts)))

@@ -4,7 +4,7 @@ use tonic::Request;
 use tonic::metadata::MetadataValue;
 
 /// The revision of the contract that every supported node has. A later field raises `needs` only in a request that uses it.
-pub(super) const NEEDS: u32 = 4;
+pub(super) const NEEDS: u32 = 5;
 
 /// Metadata that keeps a dry run out of the node's byte budget for publishes.
 const DRY_RUN: &str = "meridian-dry-run";

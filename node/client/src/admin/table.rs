@@ -174,10 +174,6 @@ calls! {
     fn id_lists(message: ListIdListsRequest) -> Vec<IdList> =
         read admin.list_id_lists(message), |response| Ok(response.lists);
 
-    /// Deletes an ID list.
-    fn delete_id_list(message: DeleteIdListRequest) -> IdListChanged =
-        change admin.delete_id_list(message);
-
     // History, pins, queues and mirrors.
 
     /// One page of an environment's releases with their origins, or of those that changed one object.

@@ -1,52 +1,37 @@
-//! The write of `meridian.admin.v2`, with its options.
+//! The calls that change what an environment serves.
 
+use meridian_proto::admin::PublishRequest;
 use meridian_proto::admin_v2::write_request::What;
-use meridian_proto::admin_v2::{Edit, Mode, WriteRequest, WriteResponse, edit};
+use meridian_proto::admin_v2::{Mode, WriteRequest, WriteResponse};
 use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use prost::Message as _;
 use tonic::codec::CompressionEncoding;
 use tonic::{Request, Response, Status};
 
 use super::send::{NEEDS, mark_dry_run, request_id};
-use crate::Client;
 use crate::call::{any_request, downcast};
 use crate::change::Effect;
 use crate::response::Answer;
 use crate::stubs::Stubs;
+use crate::{Client, Published};
 
 impl Client {
     /// Publishes a document, changes objects or an ID list, rolls back, or aborts a rollout.
     ///
-    /// An overtaken change of objects is repeated, as in [`Client::change_objects`].
+    /// If a whole publish or the end of a rollout overtakes a change of objects, the client asks again with a new request
+    /// id. That id follows from the one before, so a repeated call with the first id is still done at most once.
     ///
     /// ```no_run
     /// # async fn example(client: meridian_client::Client) -> Result<(), meridian_client::Error> {
-    /// use meridian_client::proto::admin_v2::{Rollback, WriteRequest, write_request::What};
+    /// use meridian_client::proto::admin_v2::{WriteRequest, write_request::What};
     ///
-    /// let mut request = WriteRequest::default();
-    /// request.project = "shop".to_owned();
-    /// request.environment = "live".to_owned();
-    /// request.what = Some(What::Rollback(Rollback::default()));
-    /// request.options.get_or_insert_default().keep_pins = true;
+    /// let request = WriteRequest::new("shop", "live", What::rollback(0)).with_options(|it| it.keep_pins = true);
     /// println!("version {}", client.write(request).await?.newest_version);
     /// # Ok(()) }
     /// ```
     pub fn write(&self, mut message: WriteRequest) -> Answer<'_, WriteResponse> {
         Box::pin(async move {
-            let adjusts = |edit: &Edit| matches!(edit.content, Some(edit::Content::Adjust(_)));
-            let needs = match &message.what {
-                Some(What::Reconciliation(_)) => 5,
-                _ if message
-                    .options
-                    .as_ref()
-                    .is_some_and(|it| it.timing.is_some() || !it.schemas.is_empty()) =>
-                {
-                    5
-                }
-                Some(What::Objects(objects)) if objects.edits.iter().any(adjusts) => 5,
-                _ => NEEDS,
-            };
-            message.needs = message.needs.max(needs);
+            message.needs = message.needs.max(NEEDS);
             let id = request_id(&mut message.request_id);
             let is_dry_run = is_dry_run(&message);
             if matches!(message.what, Some(What::Objects(_))) {
@@ -59,6 +44,21 @@ impl Client {
             }
             let effect = if is_dry_run { Effect::None } else { Effect::Change(&id) };
             self.caller.upload(effect, message.encoded_len(), message, send_write).await
+        })
+    }
+
+    /// Publishes a document without options, or only checks it if `validate_only` is set. Prefer [`Client::write`].
+    pub fn publish(&self, mut message: PublishRequest) -> Answer<'_, Published> {
+        Box::pin(async move {
+            let id = request_id(&mut message.request_id);
+            let effect = if message.validate_only { Effect::None } else { Effect::Change(&id) };
+            let send = |stubs: Stubs, mut request: Request<PublishRequest>| async move {
+                if request.get_ref().validate_only {
+                    mark_dry_run(&mut request);
+                }
+                stubs.admin().publish(request).await
+            };
+            self.caller.upload(effect, message.document.len(), message, send).await?.try_into()
         })
     }
 }

@@ -3,7 +3,9 @@
 use std::time::Duration;
 
 use futures::future::join_all;
-use meridian_client::proto::admin::{ChangeObjectsRequest, CreateProjectRequest, PublishRequest};
+use meridian_client::proto::admin::{CreateProjectRequest, PublishRequest};
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::{Client, Endpoint, Error, Keepalive, Options, forward};
 use tonic::{Code, Status};
 
@@ -213,7 +215,7 @@ async fn response_without_release_is_malformed() {
     let node = Node::start(Act::Serve);
     let client = client([node.endpoint.clone()]);
     assert!(client.create_project(CreateProjectRequest::default()).await.is_ok());
-    let error = client.rollback(Default::default()).await.unwrap_err();
+    let error = client.release(Default::default()).await.unwrap_err();
     assert_eq!(error, Error::Malformed { missing: "Release" });
 }
 
@@ -231,9 +233,10 @@ fn options_invalid_are_refused() {
 #[tokio::test(start_paused = true)]
 async fn overtaken_object_change_repeats_under_the_same_new_ids() {
     let node = Node::start(Act::Say(refused(Code::FailedPrecondition, "version-conflict")));
-    let message = ChangeObjectsRequest { request_id: uuid::Uuid::new_v4().to_string(), ..Default::default() };
+    let mut message = WriteRequest::new("shop", "live", What::Objects(Default::default()));
+    message.request_id = uuid::Uuid::new_v4().to_string();
     for _ in 0..2 {
-        let error = client([node.endpoint.clone()]).change_objects(message.clone()).await.unwrap_err();
+        let error = client([node.endpoint.clone()]).write(message.clone()).await.unwrap_err();
         assert!(matches!(error, Error::Refused { .. }), "{error:?}");
     }
     let ids: Vec<_> = node.asked().into_iter().map(|asked| asked.request_id).collect();

@@ -357,7 +357,6 @@ admin_service! {
         RevokeKeyResponse { key: Some(SdkKey::default()) };
     list_releases(ListReleasesRequest) -> ListReleasesResponse = Default::default();
     get_release(GetReleaseRequest) -> GetReleaseResponse = Default::default();
-    rollback(RollbackRequest, id request_id) -> RollbackResponse = Default::default();
     cluster_status(ClusterStatusRequest) -> ClusterStatusResponse = Default::default();
     get_service_levels(GetServiceLevelsRequest) -> GetServiceLevelsResponse = Default::default();
     get_outcome(GetOutcomeRequest, id request_id) -> GetOutcomeResponse =
@@ -393,9 +392,6 @@ admin_service! {
     list_objects(ListObjectsRequest) -> ListObjectsResponse = Default::default();
     get_objects(GetObjectsRequest) -> GetObjectsResponse = Default::default();
     list_references(ListReferencesRequest) -> ListReferencesResponse = Default::default();
-    change_objects(ChangeObjectsRequest, id request_id) -> ChangeObjectsResponse = Default::default();
-    change_id_list(ChangeIdListRequest, id request_id) -> IdListChanged = Default::default();
-    delete_id_list(DeleteIdListRequest, id request_id) -> IdListChanged = Default::default();
     list_id_lists(ListIdListsRequest) -> ListIdListsResponse = Default::default();
     hold_drill(HoldDrillRequest) -> HoldDrillResponse = Default::default();
     list_audit(ListAuditRequest) -> ListAuditResponse = Default::default();

@@ -65,7 +65,7 @@ async fn write_announces_its_revision_and_its_dry_run() {
         client.write(request).await.unwrap();
         let sent = node.writes.lock().unwrap().pop().unwrap();
         assert_eq!(sent.metadata().contains_key("meridian-dry-run"), is_dry_run);
-        assert_eq!(sent.get_ref().needs, 4);
+        assert_eq!(sent.get_ref().needs, 5);
         assert!(uuid::Uuid::parse_str(&sent.get_ref().request_id).is_ok());
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream::{self, BoxStream};
-use meridian_model::id_list::IdListRef;
+use meridian_model::id_list::{IdListError, IdListRef};
 use meridian_model::{EnvironmentRef, Refusal};
 use meridian_proto::admin::{GetIdListRequest, IdList, IdListPart, ListIdListsRequest, ListIdListsResponse};
 use meridian_replication::reads::catalog::View;
@@ -13,7 +13,6 @@ use meridian_serve::grpc::lookup;
 use tonic::Status;
 
 use super::caller::Caller;
-use super::writes::invalid_list;
 use crate::status;
 
 /// Several round trips to the leader, and half of a client's attempt.
@@ -58,4 +57,8 @@ async fn recent_view(caller: &Caller, environment: &EnvironmentRef) -> Result<Ar
 fn list_name(project: &str, environment: &str, name: &str) -> Result<IdListRef, Status> {
     let name = name.parse().map_err(invalid_list)?;
     Ok(IdListRef { environment: lookup::environment_name(project, environment)?, name })
+}
+
+pub(super) fn invalid_list(error: IdListError) -> Status {
+    Status::invalid_argument(error.to_string())
 }

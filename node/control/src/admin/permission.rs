@@ -104,7 +104,7 @@ macro_rules! table {
         /// Refuses a token whose role suffices for no request of this method. An empty request needs the
         /// least role, except for a dry run.
         pub(super) fn check_role(operator: &auth::Operator, method: &str) -> Result<(), PermissionError> {
-            if matches!(method, "Publish" | "ChangeObjects" | "Write" | "SetRolloutPolicy" | "SetPolicy") {
+            if matches!(method, "Publish" | "Write" | "SetRolloutPolicy" | "SetPolicy") {
                 return operator.must_somewhere(Reader);
             }
             $(if stringify!($request).strip_suffix("Request") == Some(method) {
@@ -182,7 +182,6 @@ table! {
     ListMirrorsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     ReportLookRequest => |request| Environment(Publisher, &request.project, &request.environment);
     FinishUpgradeRequest => |_| Cluster(Admin);
-    RollbackRequest => |request| Environment(Publisher, &request.project, &request.environment);
     ListReleasesRequest => |request| Environment(Reader, &request.project, &request.environment);
     GetReleaseRequest => |request| Environment(Reader, &request.project, &request.environment);
 
@@ -206,10 +205,7 @@ table! {
     TryUserRequest => |request| Environment(Reader, &request.project, &request.environment);
     GetObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListReferencesRequest => |request| Environment(Reader, &request.project, &request.environment);
-    ChangeObjectsRequest => |request| Environment(if request.validate_only { Reader } else { Publisher }, &request.project, &request.environment);
 
-    ChangeIdListRequest => |request| Environment(Publisher, &request.project, &request.environment);
-    DeleteIdListRequest => |request| Environment(Publisher, &request.project, &request.environment);
     ListIdListsRequest => |request| Environment(Reader, &request.project, &request.environment);
     GetIdListRequest => |request| Environment(Reader, &request.project, &request.environment);
 

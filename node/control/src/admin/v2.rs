@@ -5,7 +5,7 @@ use meridian_proto::admin_v2::*;
 use tonic::{Request, Response, Status};
 
 use super::caller::Caller;
-use super::{Admin, Call, fleet, keys, rollout};
+use super::{Admin, Call, fleet, keys, metadata, rollout};
 use crate::status;
 
 pub(crate) mod activity;
@@ -39,6 +39,7 @@ macro_rules! calls {
                 fn handle(admin: &Admin, request: Request<$request>) -> Call<'_, $response> {
                     Box::pin(async move {
                         check_revision(request.get_ref().needs)?;
+                        metadata::refuse_options(request.metadata())?;
                         let (caller, asked) = admin.admit(request).await?;
                         $handler(&caller, asked).await.map(Response::new).map_err(|status| admin.explain(status))
                     })

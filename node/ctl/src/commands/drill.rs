@@ -203,7 +203,7 @@ async fn check_unstaged(client: &Client, canary: &EnvironmentName) -> Result<(),
 
 /// Publishes a first release and waits for all nodes, so that every probe has a config to read.
 async fn publish_everywhere(client: &Client, canary: &EnvironmentName, drill: Uuid) -> Result<(), Error> {
-    let revision = client.publish(probes::canary(canary, &drill.to_string(), 0)).await?.revision;
+    let revision = client.write(probes::canary(canary, &drill.to_string(), 0)).await?.revision;
     let lacks_it = |node: &Node| node.healthy && node.applied_index < revision;
     while client.cluster_status().await?.nodes.iter().any(lacks_it) {
         sleep(POLL_INTERVAL).await;

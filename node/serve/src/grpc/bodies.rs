@@ -20,7 +20,7 @@ use tonic::{Extensions, Status};
 use tower::ServiceExt as _;
 
 use super::middleware::{Around, GrpcService, Middleware};
-use super::uploads::{self, DOCUMENT_UPLOADS, UPLOADS};
+use super::uploads::{self, UPLOADS};
 use crate::auth::Operator;
 use crate::events::batch::BATCH_BYTES;
 use crate::grpc::operators_only::authenticate;
@@ -151,10 +151,9 @@ impl Bodies {
         let length = u32::from_be_bytes(length) as usize;
         let limit = match method {
             PASS_EVENTS => BATCH_BYTES + MAX_SDK_REQUEST_BYTES,
-            _ if UPLOADS.contains(&method) => MAX_UPLOAD_BYTES,
             _ => MAX_REQUEST_BYTES,
         };
-        if DOCUMENT_UPLOADS.contains(&method) {
+        if UPLOADS.contains(&method) {
             if length > MAX_DOCUMENT_UPLOAD_BYTES {
                 return Err(uploads::too_long(&format!("has {length} bytes")));
             }
@@ -225,7 +224,7 @@ impl Bodies {
             _ if DOWNLOADS.contains(&method) => MAX_RESPONSE_BYTES,
             _ if method.starts_with("Get") || method.starts_with("List") => PAGE_BYTES,
             "History" => PAGE_BYTES,
-            "ChangeObjects" | "Write" if !may_change => PAGE_BYTES,
+            "Write" if !may_change => PAGE_BYTES,
             _ => return Ok(None),
         };
         let reservation =

@@ -14,10 +14,7 @@ use crate::grpc::response::PREFIX_BYTES;
 use crate::grpc::{MAX_DOCUMENT_UPLOAD_BYTES, status};
 
 /// The calls that carry megabytes.
-pub(super) const UPLOADS: &[&str] = &["Publish", "ChangeIdList", "ChangeObjects", "Write"];
-
-/// The calls that carry a whole document.
-pub(super) const DOCUMENT_UPLOADS: [&str; 2] = ["Publish", "Write"];
+pub(super) const UPLOADS: &[&str] = &["Publish", "Write"];
 
 pub(super) const ENCODING: HeaderName = HeaderName::from_static("grpc-encoding");
 
@@ -40,7 +37,7 @@ struct Named {
 }
 
 pub(super) fn has_zstd(method: &str, headers: &HeaderMap) -> bool {
-    DOCUMENT_UPLOADS.contains(&method) && headers.get(ENCODING).is_some_and(|name| name == "zstd")
+    UPLOADS.contains(&method) && headers.get(ENCODING).is_some_and(|name| name == "zstd")
 }
 
 pub(super) fn environment_of_query(message: &[u8]) -> Option<EnvironmentRef> {

@@ -11,11 +11,9 @@ use meridian_flags::edits::{self, Change};
 use meridian_flags::formats;
 use meridian_flags::objects::Index;
 use meridian_model::{Digest, Document, Format};
-use meridian_proto::admin::{
-    ChangeObjectsRequest, GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, ObjectChange,
-    PublishRequest, object_change,
-};
-use meridian_proto::config;
+use meridian_proto::admin::{GetObjectsRequest, ListObjectsRequest, ListReferencesRequest, object_change};
+use meridian_proto::admin_v2::WriteRequest;
+use meridian_proto::admin_v2::write_request::What;
 use meridian_serve::objects::answers::Question;
 use meridian_serve::objects::{Objects, QuestionError, Source};
 use serde_json::{Map, Value, json};
@@ -114,28 +112,13 @@ async fn switch(global: &Global, index: &Index, rounds: u32) -> anyhow::Result<V
     options.attempt_timeout = options.deadline;
     let project = Project::create(&options).await?;
     project.environment(ENVIRONMENT).await?;
-    let publish = PublishRequest {
-        project: project.name.clone(),
-        environment: ENVIRONMENT.to_owned(),
-        format: config::Format::Statsig.into(),
-        document: index.document().clone(),
-        ..Default::default()
-    };
-    project.client.publish(publish).await.context("cannot publish")?;
+    let write = |what| project.client.write(WriteRequest::new(&project.name, ENVIRONMENT, what));
+    write(What::document(Format::Statsig, index.document().clone())).await.context("cannot publish")?;
     let mut times_ms = Vec::new();
     for round in 0..rounds {
-        let changes = vec![ObjectChange {
-            id: id(SEGMENTS + round),
-            change: Some(object_change::Change::Enabled(false)),
-        }];
-        let request = ChangeObjectsRequest {
-            project: project.name.clone(),
-            environment: ENVIRONMENT.to_owned(),
-            changes,
-            ..Default::default()
-        };
+        let switch = What::change(id(SEGMENTS + round), object_change::Change::Enabled(false));
         let started = Instant::now();
-        project.client.change_objects(request).await?.release.context("a switch made no version")?;
+        write(switch).await?.release.context("a switch made no version")?;
         times_ms.push(started.elapsed().as_secs_f64() * 1e3);
     }
     Ok(times_ms)

@@ -6,10 +6,13 @@ use anyhow::{Context as _, bail};
 use bytes::Bytes;
 use meridian_api::secret::{self, Kind};
 use meridian_client::proto::admin::{
-    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, ListRolloutsRequest, PublishRequest,
+    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, ListRolloutsRequest,
     UseRolloutPolicyRequest,
 };
-use meridian_client::proto::config::{Format, GetConfigRequest};
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::config::GetConfigRequest;
+use meridian_client::proto::documents::Format;
 use meridian_client::{Client, Error, Fetched, Options, Secret};
 use meridian_load::document::Document;
 use tokio::time::{sleep, timeout};
@@ -77,14 +80,8 @@ impl Environment {
     }
 
     pub(super) async fn publish(&self, document: Bytes) -> Result<(), Error> {
-        let request = PublishRequest {
-            project: self.project.clone(),
-            environment: self.name.clone(),
-            format: Format::Json.into(),
-            document,
-            ..Default::default()
-        };
-        self.client.publish(request).await.map(drop)
+        let document = What::document(Format::Json, document);
+        self.client.write(WriteRequest::new(&self.project, &self.name, document)).await.map(drop)
     }
 
     /// Publishes a first release and creates a key. Returns the key when every endpoint serves it.

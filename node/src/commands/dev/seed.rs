@@ -3,10 +3,11 @@
 use std::time::Duration;
 
 use anyhow::Context as _;
-use meridian_client::proto::admin::{
-    CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest, PublishRequest,
-};
-use meridian_client::proto::config::{Format, GetConfigRequest};
+use meridian_client::proto::admin::{CreateEnvironmentRequest, CreateKeyRequest, CreateProjectRequest};
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::config::GetConfigRequest;
+use meridian_client::proto::documents::Format;
 use meridian_client::{Client, Error};
 use meridian_proto::reason;
 use tokio::time::{sleep, timeout};
@@ -68,16 +69,12 @@ async fn publish_sample(client: &Client, sdk_key: &str) -> Result<(), Error> {
         ..Default::default()
     };
     ignore_existing(client.create_key(request).await)?;
-    let request = PublishRequest {
-        project,
-        environment,
-        format: Format::Statsig.into(),
-        document: SAMPLE.into(),
-        expect_version: Some(0),
-        message: "the sample of meridian dev".to_owned(),
-        ..Default::default()
-    };
-    ignore_existing(client.publish(request).await)
+    let sample = What::document(Format::Statsig, SAMPLE);
+    let request = WriteRequest::new(project, environment, sample).with_options(|options| {
+        options.expect_version = Some(0);
+        options.message = "the sample of meridian dev".to_owned();
+    });
+    ignore_existing(client.write(request).await)
 }
 
 /// A resumed cluster already has the sample, and refuses each step.

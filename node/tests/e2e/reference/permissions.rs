@@ -68,7 +68,6 @@ const VARIANTS: &[(&str, &str, Fields)] = &[
     ("Amend", "to add a mirror", &[("add_mirror", "")]),
     ("Amend", "to pause a mirror", &[("pause_mirror", "1")]),
     ("Amend", "to remove pins", &[("remove_pins", "")]),
-    ("ChangeObjects", "as a dry run", &[("validate_only", "1")]),
     ("ChangeRollout", "to advance", &[("action", "1")]),
     ("CreateOperator", "for a project", &[("projects", "shop")]),
     ("CreateOperator", "for the cluster", &[("projects", ABSENT)]),

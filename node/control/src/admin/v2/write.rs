@@ -6,6 +6,7 @@ use meridian_model::Format;
 use meridian_model::facts::{Origin, SchemaChange};
 use meridian_model::id_list::IdHashes;
 use meridian_model::queue::{Edit, EditKind, ObjectChange};
+use meridian_proto::admin::{self, IdListChanged, object_change};
 use meridian_proto::admin_v2 as pb;
 use meridian_proto::admin_v2::{WriteRequest, WriteResponse, write_request};
 use meridian_serve::grpc::lookup;
@@ -14,7 +15,8 @@ use tonic::Status;
 use super::{mirrors, queue, wire};
 use crate::admin::caller::Caller;
 use crate::admin::change::parse_request_id;
-use crate::admin::writes::{invalid_list, known_format, list_changed, named_changes, rollback_to, submit};
+use crate::admin::id_lists::invalid_list;
+use crate::admin::writes::{known_format, submit};
 use crate::writes::{
     Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Options, Pace, Receipt, Route, To, What,
     WhenBusy, Write,
@@ -55,7 +57,10 @@ fn what(given: Option<write_request::What>) -> Result<What, Status> {
         Some(Given::Objects(objects)) => {
             What::Objects { format: first_format(&objects)?, changes: changes(objects)? }
         }
-        Some(Given::Rollback(rollback)) => rollback_to(rollback.to_version),
+        Some(Given::Rollback(rollback)) => What::Rollback(match rollback.to_version {
+            0 => To::Previous,
+            version => To::Version(version),
+        }),
         Some(Given::Abort(abort)) => {
             let to = if abort.unless_retreat { To::AbortUnlessMitigation } else { To::Abort };
             What::Rollback(to(Some(abort.version).filter(|version| *version > 0)))
@@ -117,6 +122,33 @@ pub(super) fn changes(objects: pb::Objects) -> Result<Vec<NamedChange>, Status> 
         changes.push(NamedChange { name: id, change });
     }
     Ok(changes)
+}
+
+fn named_changes(changes: Vec<admin::ObjectChange>) -> Result<Vec<NamedChange>, Status> {
+    let named = changes.into_iter().zip(1..).map(|(given, number)| {
+        let change = match given.change {
+            Some(object_change::Change::Put(json)) => ObjectChange::Put(json),
+            Some(object_change::Change::Merge(json)) => ObjectChange::Merge(json),
+            Some(object_change::Change::Enabled(on)) => ObjectChange::Switch(on),
+            Some(object_change::Change::Delete(true)) => ObjectChange::Delete,
+            Some(object_change::Change::AsInVersion(version)) => ObjectChange::AsInVersion(version),
+            Some(object_change::Change::Delete(false)) | None => {
+                let text =
+                    format!("change {number} is empty: set put, merge, enabled, delete or as_in_version");
+                return Err(Status::invalid_argument(text));
+            }
+        };
+        Ok(NamedChange { name: given.id, change })
+    });
+    named.collect()
+}
+
+fn list_changed(answer: &Receipt) -> Option<IdListChanged> {
+    let Effect::ListChanged(crate::writes::ListChanged { added, removed, ids, created }) = answer.effect
+    else {
+        return None;
+    };
+    Some(IdListChanged { added, removed, ids, created, revision: answer.revision })
 }
 
 fn list_change(list: pb::ListChange) -> Result<ListChange, Status> {

@@ -7,8 +7,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use meridian_client::proto::admin::{ClusterStatusResponse, PublishRequest};
-use meridian_client::proto::config::Format;
+use meridian_client::proto::admin::ClusterStatusResponse;
+use meridian_client::proto::admin_v2::WriteRequest;
+use meridian_client::proto::admin_v2::write_request::What;
+use meridian_client::proto::documents::Format;
 use meridian_client::{Client, Endpoint, Error, Options, Reader};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
@@ -229,20 +231,15 @@ async fn keep_publishing(
     while *phase.borrow() != Phase::Over {
         number += 1;
         let began = Instant::now();
-        let answer = client.publish(canary(&environment, &drill, number)).await;
+        let answer = client.write(canary(&environment, &drill, number)).await;
         recorder.published(began, answer.err().as_ref());
         sleep(PROBE_INTERVAL).await;
     }
 }
 
-pub(super) fn canary(environment: &EnvironmentName, drill: &str, number: u64) -> PublishRequest {
+pub(super) fn canary(environment: &EnvironmentName, drill: &str, number: u64) -> WriteRequest {
     let document = serde_json::json!({ "drill": drill, "publish": number }).to_string();
-    PublishRequest {
-        project: environment.project.to_string(),
-        environment: environment.environment.to_string(),
-        format: Format::Json.into(),
-        document: document.into(),
-        message: format!("{CANARY_PREFIX}{drill}"),
-        ..PublishRequest::default()
-    }
+    let document = What::document(Format::Json, document);
+    WriteRequest::new(environment.project.to_string(), environment.environment.to_string(), document)
+        .with_options(|it| it.message = format!("{CANARY_PREFIX}{drill}"))
 }

@@ -139,11 +139,7 @@ pub fn campaign(node_id: u64) {
 
 /// Makes a leader append an entry that only writes to the journal.
 pub fn propose_note(node_id: u64) {
-    propose(node_id, Mutation::Note { text: String::new() });
-}
-
-/// Makes a leader append an entry, without any check.
-pub fn propose(node_id: u64, mutation: Mutation) {
+    let mutation = Mutation::Note { text: String::new() };
     spawn_on(node_id, async move |state| {
         state.raft.commit("simulation", "", mutation, Duration::from_secs(1)).await.ok()
     });

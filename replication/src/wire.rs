@@ -393,7 +393,7 @@ impl Wire for VoteRequest<TypeConfig> {
         }
         let last_log_id: Option<LogId> = optional(message.last_log_id)?;
         // The candidate's last entry names the leader that allowed a transfer, because a successor campaigns only with
-        // that leader's whole log. Nodes of 0.6.0 send no field for it (ADR 0008).
+        // that leader's whole log. So the message needs no field for it (ADR 0008).
         let last_leader = last_log_id.map(|last| Vote { leader_id: last.leader_id, committed: true });
         let leadership_transfer_from = if message.leadership_transfer { last_leader } else { None };
         Ok(Self { vote, last_log_id, leadership_transfer_from })

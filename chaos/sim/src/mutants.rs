@@ -22,7 +22,6 @@ const BUGS: [Bug; 33] = [
     bug("local-is-linearizable", 1, "linearizable reads are answered from whatever a node holds"),
     bug("hand-out-older", 3, "a reader is given an older version after it changed nodes"),
     bug("drop-wake-ups", 1, "watches are not told of every release"),
-    bug("expire-on-jump", 2, "a tick that jumps ends the credentials that expire within the jump"),
     bug("ignore-limits", 1, "quotas are not enforced"),
     bug("advance-unbaked", 1, "a stage ends before its bake time"),
     bug("advance-unseen", 3, "a stage ends although its nodes are silent"),

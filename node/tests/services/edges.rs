@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, Daemon, get, until};
-use crate::node::{KEY, Node, bearing, create_list, next, operator, refusal};
+use crate::node::{KEY, Node, bearing, next, operator, refusal};
 use crate::statsig::PROJECT;
 
 /// The edges' operator token.

@@ -158,7 +158,7 @@ impl QueuedChange {
         }
     }
 
-    /// Only a leader of 0.6.0 queues such a change.
+    /// Only releases up to 0.6.0 have queued such changes.
     pub fn only_stops(&self) -> bool {
         self.objects.iter().all(|object| object.change.is_stop())
     }

@@ -33,7 +33,7 @@ pub struct Policy {
     pub confirm: bool,
     /// A change that only switches objects goes to all regions at once.
     pub switches_now: bool,
-    /// Only a leader of 0.6.0 reads this, because stops now always skip the stages. From state version 7 on.
+    /// No rule reads this, because a stop always skips the stages. From state version 7 on.
     pub stops_now: bool,
     pub limits: Limits,
 }

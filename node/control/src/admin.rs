@@ -26,6 +26,7 @@ mod audit;
 mod backup;
 pub(crate) mod caller;
 mod change;
+pub(crate) mod classes;
 pub(crate) mod cluster;
 mod drill;
 pub(crate) mod events;

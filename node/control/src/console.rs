@@ -36,7 +36,7 @@ mod rights;
 mod session;
 pub(crate) mod sign_in;
 
-pub use session::Session;
+pub use session::{Need, Session};
 
 /// Each page holds a connection of the admin listener, and health probes need some too.
 const MAX_PAGES: usize = 16;
@@ -60,7 +60,7 @@ pub struct Console(Arc<Inner>);
 struct Inner {
     admin: Admin,
     pages: Places,
-    sessions: Shares<session::Account>,
+    sessions: Shares<crate::admin::classes::Account>,
     tls: Settings,
     listen: Listen,
     /// The last poll of the cluster, shared by all pages. Locked during a poll.

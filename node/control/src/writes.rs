@@ -20,7 +20,7 @@
 //! | `changes` | the changed ids that a release records |
 //! | `faults` | the warnings about flags that nodes cannot evaluate |
 //! | `pins` | asking `meridian_flags::pins` what a write does to pins and stops, and the warnings about that |
-//! | `documents`, `turns`, `schedule` | reading documents, taking turns, and the times of a rollout |
+//! | `documents`, `line`, `turns`, `schedule` | reading documents, waiting for other writes, and the times of a rollout |
 
 mod approvals;
 mod attempt;
@@ -31,6 +31,7 @@ mod draft;
 mod error;
 mod faults;
 mod interventions;
+mod line;
 mod lists;
 mod log;
 mod mirror;
@@ -60,7 +61,7 @@ use std::sync::Arc;
 pub(crate) use error::{Conflict, WriteError, describe_pin};
 pub(crate) use interventions::Interventions;
 pub(crate) use log::check_working_leader;
-use meridian_model::{EnvironmentRef, KeyId};
+use meridian_model::KeyId;
 use meridian_replication::Handle;
 pub(crate) use mirror::{Overdue, State as MirrorState, SyncStatus, must_mirror};
 pub(crate) use objects::resolve as resolve_changes;
@@ -85,8 +86,8 @@ const MAX_VALIDATIONS: usize = 2;
 /// The same for dry runs, which have a lane of their own, so that a publish never waits for one.
 const MAX_DRY_RUNS: usize = 1;
 
-/// The changes of objects that wait in one environment. More would wait longer than a client's deadline.
-const MAX_WAITING_CHANGES: usize = 64;
+/// The same for stops, which never wait for the check of a large document.
+const MAX_STOPS: usize = 2;
 
 /// All listeners of a member share one, because it holds the turns and the bounds. Cheap to clone.
 #[derive(Clone)]
@@ -97,9 +98,10 @@ struct Shared {
     access: Arc<Access>,
     validations: Lane,
     dry_runs: Lane,
+    stops: Lane,
     waiting_dry_runs: Shares<KeyId>,
     /// Changes of objects take turns, so that they do not conflict in the log.
-    turns: turns::Turns<EnvironmentRef>,
+    line: line::Line,
     syncs: mirror::Syncs,
     interventions: Interventions,
 }
@@ -111,8 +113,9 @@ impl Writes {
             access,
             validations: Lane::new(MAX_VALIDATIONS),
             dry_runs: Lane::new(MAX_DRY_RUNS),
+            stops: Lane::new(MAX_STOPS),
             waiting_dry_runs: Shares::default(),
-            turns: turns::Turns::new(MAX_WAITING_CHANGES),
+            line: line::Line::new(),
             syncs: mirror::Syncs::default(),
             interventions: Interventions::default(),
         }))

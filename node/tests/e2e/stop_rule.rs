@@ -47,6 +47,25 @@ fn alert(at: &Fixture, query: &str) -> (u16, String) {
 }
 
 #[test]
+fn alerts_that_fire_together_all_stop_their_flags() {
+    let at = Fixture::empty("storm");
+    let names: Vec<_> = (0..20).map(|number| format!("flag-{number}")).collect();
+    let flags: serde_json::Map<_, _> = names.iter().map(|name| (name.clone(), switch())).collect();
+    publish(&at, &json!({ "flags": flags }), "");
+    std::thread::scope(|scope| {
+        for name in &names {
+            let at = &at;
+            scope.spawn(move || {
+                let (status, body) = alert(at, &format!("id={name}"));
+                assert_eq!(status, 200, "{body}");
+            });
+        }
+    });
+    let version = head(&at);
+    assert!(names.iter().all(|name| gets(&at, name, version) == false));
+}
+
+#[test]
 fn plain_stop_is_in_both_versions_of_a_rollout_and_outlasts_its_abort() {
     for (number, options) in ["", "--queue", "--now --reason INC-1"].into_iter().enumerate() {
         let at = staged_shop(&format!("rule-plain-{number}"));

@@ -63,19 +63,25 @@ impl Admin {
         caller.must(asked.permission()).await?;
         let project = asked.permission().project();
         telemetry::set_project(&extensions, project.as_ref()).await;
-        caller.wait_for_turn(project, extensions.get().map_or(0, |MessageBytes(bytes)| *bytes)).await?;
+        let bytes = extensions.get().map_or(0, |MessageBytes(bytes)| *bytes);
+        caller.wait_for_turn(project, bytes, asked.may_be_stop()).await?;
         Ok((caller, asked))
     }
 }
 
 impl Caller {
     /// A request that names no project counts in the first one of its token.
-    async fn wait_for_turn(&mut self, project: Option<Name>, bytes: usize) -> Result<(), Status> {
+    async fn wait_for_turn(
+        &mut self,
+        project: Option<Name>,
+        bytes: usize,
+        may_be_stop: bool,
+    ) -> Result<(), Status> {
         let Some(project) = project.or_else(|| self.operator.token().projects.first().cloned()) else {
             return Ok(());
         };
-        // A cluster admin must be able to stop a flood.
-        let is_exempt = self.operator.may(Role::Admin, None);
+        // A cluster admin must be able to end a flood, and stops have a limit of their own.
+        let is_exempt = may_be_stop || self.operator.may(Role::Admin, None);
         let call = Call { project: project.clone(), token: self.operator.id(), bytes, is_exempt };
         let under_way = self.shared.throttle.enter(call, self.time_left()).await.ok_or_else(|| {
             status::busy(format!(
@@ -118,7 +124,7 @@ impl Caller {
         }
     }
 
-    pub(super) fn time_left(&self) -> Duration {
+    pub(crate) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
     }
 

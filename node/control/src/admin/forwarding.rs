@@ -12,6 +12,7 @@ use http_body_util::{BodyExt as _, Full, Limited};
 use meridian_client::forward::{FORWARD_TO, FORWARDED_FOR, Hop};
 use meridian_client::{Endpoint, Error};
 use meridian_model::Role;
+use meridian_proto::admin_v2::WriteRequest;
 use meridian_proto::formats::MAX_DOCUMENT_BYTES;
 use meridian_replication::platform::offload;
 use meridian_serve::auth::{self, Operator};
@@ -20,12 +21,15 @@ use meridian_serve::grpc::bodies::MessageBytes;
 use meridian_serve::grpc::call::TIMEOUT_HEADER;
 use meridian_serve::grpc::middleware::{GrpcService, Middleware};
 use meridian_serve::grpc::{MAX_SDK_REQUEST_BYTES, PREFIX_BYTES};
-use meridian_serve::shares::{Holder, Share, Shares, holders};
+use meridian_serve::shares::{Share, Shares};
+use prost::Message as _;
 use tokio::time::{Instant, sleep, timeout_at};
 use tonic::body::Body;
 use tonic::{Code, Status};
 use tower::ServiceExt as _;
 
+use super::classes::{Account, Class};
+use super::v2::write::is_stop;
 use super::{Admin, MAX_ADMIN_RESPONSE_BYTES, caller};
 use crate::forwarder::Behalf;
 use crate::status::LEADER_HEADER;
@@ -47,13 +51,6 @@ pub(super) struct Forwarding {
     admin: Admin,
     under_way: Shares<Account>,
     sign_ins: CapacityPool,
-}
-
-/// Readers never take capacity from changes.
-#[derive(Clone, PartialEq, Eq, Hash)]
-struct Account {
-    may_change: bool,
-    holder: Holder,
 }
 
 impl Middleware for Forwarding {
@@ -86,6 +83,10 @@ impl Middleware for Forwarding {
         // Not a refusal as busy, because the client would avoid this node for up to a second. The death of a leader fills
         // the places, and this node may be the next leader.
         let too_many = || unsent("it is forwarding too many, so send fewer concurrent commands");
+        let is_stop = head.uri.path().ends_with("/Write")
+            && message
+                .get(PREFIX_BYTES..)
+                .is_some_and(|bytes| WriteRequest::decode(bytes).is_ok_and(|it| is_stop(&it)));
         let forward = |head| timeout_at(deadline, self.forward(&leader, head, message, deadline));
         let unknown = |why: String| {
             Status::deadline_exceeded(format!(
@@ -93,7 +94,7 @@ impl Middleware for Forwarding {
             ))
         };
         let sent = if let Some(operator) = head.extensions.get::<Operator>() {
-            let _place = self.take_place(operator).ok_or_else(too_many)?;
+            let _place = self.take_place(operator, is_stop).ok_or_else(too_many)?;
             forward(head).await
         } else {
             let client = Client::stranger(auth::origin(&head.extensions));
@@ -114,10 +115,15 @@ impl Forwarding {
         Self { admin, under_way: Shares::default(), sign_ins: CapacityPool::new(MAX_SIGN_INS) }
     }
 
-    fn take_place(&self, operator: &Operator) -> Option<Share<Account>> {
-        let may_change = operator.token().role.includes(Role::Publisher);
-        let account = |(holder, limit)| (Account { may_change, holder }, limit);
-        self.under_way.take(1, holders(operator, MAX_CALLS).map(account).collect()).ok()
+    fn take_place(&self, operator: &Operator, is_stop: bool) -> Option<Share<Account>> {
+        let class = if !operator.token().role.includes(Role::Publisher) {
+            Class::Query
+        } else if is_stop {
+            Class::Stop
+        } else {
+            Class::Change
+        };
+        self.under_way.take(1, class.limits(operator, MAX_CALLS)).ok()
     }
 
     /// Only after [`Error::MaybeDone`] may the call have had an effect.

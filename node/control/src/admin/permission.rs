@@ -81,15 +81,24 @@ impl Permission<'_> {
 /// A request of this service.
 pub(crate) trait AdminRequest {
     fn permission(&self) -> Permission<'_>;
+
+    /// A flood of its project does not slow such a request down.
+    fn may_be_stop(&self) -> bool {
+        false
+    }
 }
 
 macro_rules! table {
-    ($($request:ty => |$pattern:pat_param| $permission:expr;)*) => {
+    ($($request:ty => |$pattern:pat_param| $permission:expr $(, is_stop = $is_stop:path)?;)*) => {
         $(impl AdminRequest for $request {
             fn permission(&self) -> Permission<'_> {
                 let $pattern = self;
                 $permission
             }
+
+            $(fn may_be_stop(&self) -> bool {
+                $is_stop(self)
+            })?
         })*
 
         /// Passes the permission of an encoded request to `read`, for the reference page. `None` if the table has no
@@ -167,7 +176,7 @@ table! {
         let is_dry_run = request.options.as_ref().is_some_and(|options| options.mode() != admin_v2::Mode::Unspecified);
         let writer = if matches!(request.what, Some(admin_v2::write_request::What::Reconciliation(_))) { Admin } else { Publisher };
         Environment(if is_dry_run { Reader } else { writer }, &request.project, &request.environment)
-    };
+    }, is_stop = super::v2::write::is_stop;
     HistoryRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListEnvironmentsRequest => |request| in_project_or_somewhere(Reader, &request.project, &request.environment);
     AmendRequest => |AmendRequest { project, environment, amendment, .. }| match amendment {

@@ -28,7 +28,7 @@ mod try_user;
 mod unstoppable;
 mod unused;
 mod wire;
-mod write;
+pub(crate) mod write;
 
 /// Implements the service as the released one is. Each call first refuses a request that needs a newer node.
 macro_rules! calls {

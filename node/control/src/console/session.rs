@@ -14,14 +14,16 @@ use meridian_proto::admin_v2::{
 };
 use meridian_proto::reason;
 use meridian_serve::auth;
-use meridian_serve::shares::{Holder, Share, holders};
+use meridian_serve::shares::Share;
 use meridian_serve::tls::settings::Clients;
 use serde_json::{Value, json};
+use tokio::time::timeout;
 use tonic::metadata::MetadataMap;
 use tonic::{Code, Request, Response, Status};
 
 use super::{Caller, Console, Inner, forward};
 use crate::admin::Admin;
+use crate::admin::classes::{Account, Class};
 use crate::admin::permission::{AdminRequest, Permission};
 use crate::status;
 
@@ -34,6 +36,9 @@ const MAX_SESSIONS_PER_TOKEN: usize = 6;
 /// For the tokens of one project. It leaves capacity for the aborts of other projects.
 const MAX_SESSIONS_PER_PROJECT: usize = 8;
 
+/// Stops that find no place among the changes wait for one of these, of a token, a project and the node.
+const MAX_FURTHER_STOPS: [usize; 3] = [2, 3, 4];
+
 /// Several round trips to the leader.
 const CATCH_UP_TIMEOUT: Duration = Duration::from_secs(1);
 
@@ -42,11 +47,23 @@ const PRINCIPAL: &str = "meridian-principal";
 
 type Method<'a, T, R> = fn(&'a Admin, Request<T>) -> BoxFuture<'a, Result<Response<R>, Status>>;
 
-/// Queries never take capacity from changes, so that readers cannot keep an abort out.
-#[derive(Clone, PartialEq, Eq, Hash)]
-pub(super) struct Account {
-    is_change: bool,
-    holder: Holder,
+/// What a route asks of its sender.
+#[derive(Clone, Copy)]
+pub struct Need {
+    pub role: Role,
+    /// The route takes stops, among other changes. Its handler must call [`Session::check_place`].
+    pub takes_stops: bool,
+}
+
+impl From<Role> for Need {
+    fn from(role: Role) -> Self {
+        Self { role, takes_stops: false }
+    }
+}
+
+struct Admission<'a> {
+    permission: Permission<'a>,
+    takes_stops: bool,
 }
 
 /// An authorized request whose body may not have arrived yet.
@@ -56,12 +73,17 @@ pub struct Session {
     /// Holds the operator and the origin.
     extensions: Extensions,
     token: Secret,
+    class: Class,
     _share: Share<Account>,
 }
 
-impl AdminRequest for Permission<'_> {
+impl AdminRequest for Admission<'_> {
     fn permission(&self) -> Permission<'_> {
-        *self
+        self.permission
+    }
+
+    fn may_be_stop(&self) -> bool {
+        self.takes_stops
     }
 }
 
@@ -71,7 +93,7 @@ impl Console {
         &self,
         headers: HeaderMap,
         extensions: Extensions,
-        role: Role,
+        Need { role, takes_stops }: Need,
         scope: Option<&str>,
     ) -> Result<Session, Status> {
         let token = Secret::from(auth::bearer(&headers).unwrap_or_default());
@@ -81,24 +103,26 @@ impl Console {
         let scopes = scope.map(|scope| [scope.to_owned()]);
         let permission =
             scopes.as_ref().map_or(Permission::Somewhere(role), |it| Permission::Scopes(role, it));
-        let (caller, _) = self.0.admin.admit(request.map(|()| permission)).await?;
+        let (caller, _) = self.0.admin.admit(request.map(|()| Admission { permission, takes_stops })).await?;
         self.check_origin(&extensions)?;
         if principal.is_some_and(|principal| principal != caller.operator.token().principal()) {
             return Err(Status::permission_denied(
                 "another person has signed in to this browser: reload the page",
             ));
         }
-        let limits =
-            holders(&caller.operator, [MAX_SESSIONS_PER_TOKEN, MAX_SESSIONS_PER_PROJECT, MAX_SESSIONS]);
-        let limits = limits
-            .map(|(holder, limit)| (Account { is_change: role != Role::Reader, holder }, limit))
-            .collect();
-        let share = self
-            .0
-            .sessions
-            .take(1, limits)
-            .map_err(|_| status::busy("too many requests are under way on the admin port"))?;
-        Ok(Session { console: self.clone(), caller, extensions, token, _share: share })
+        let sessions = &self.0.sessions;
+        let class = if role == Role::Reader { Class::Query } else { Class::Change };
+        let limits = [MAX_SESSIONS_PER_TOKEN, MAX_SESSIONS_PER_PROJECT, MAX_SESSIONS];
+        let (share, class) = match sessions.take(1, class.limits(&caller.operator, limits)) {
+            Ok(share) => (share, class),
+            // Only its body tells whether the request is a stop.
+            Err(_) if takes_stops => {
+                let place = sessions.wait(1, Class::Stop.limits(&caller.operator, MAX_FURTHER_STOPS));
+                (timeout(caller.time_left(), place).await.map_err(|_| too_many())?, Class::Stop)
+            }
+            Err(_) => return Err(too_many()),
+        };
+        Ok(Session { console: self.clone(), caller, extensions, token, class, _share: share })
     }
 
     /// The admin listener asks for no client certificate, and must not be a way around a required one.
@@ -116,7 +140,16 @@ impl Console {
     }
 }
 
+fn too_many() -> Status {
+    status::busy("too many requests are under way on the admin port")
+}
+
 impl Session {
+    /// Refuses any other change that has got the place of a stop.
+    pub(crate) fn check_place(&self, is_stop: bool) -> Result<(), Status> {
+        if self.class == Class::Stop && !is_stop { Err(too_many()) } else { Ok(()) }
+    }
+
     /// Runs a method of an admin service on this node.
     pub(crate) async fn call<'a, T, R>(&'a self, method: Method<'a, T, R>, asked: T) -> Result<R, Status> {
         let request = Request::from_parts(MetadataMap::new(), self.extensions.clone(), asked);

@@ -30,7 +30,7 @@ use serde_json::{Value, json};
 use tokio::runtime;
 use tonic::{Code, Status};
 
-use crate::console::{Console, Session};
+use crate::console::{Console, Need, Session};
 use crate::status;
 
 /// A browser would otherwise hold one of the listener's few connections.
@@ -83,7 +83,7 @@ impl Source {
     pub(super) async fn serve<F>(
         &self,
         request: Request,
-        role: Role,
+        need: impl Into<Need>,
         scope: Option<String>,
         call: impl FnOnce(Session, Body) -> F + Send + 'static,
     ) -> Response
@@ -95,8 +95,9 @@ impl Source {
             Ok(backend) => backend,
             Err(status) => return refused(&status),
         };
+        let need = need.into();
         let served = runtime.spawn(async move {
-            let session = console.session(head.headers, head.extensions, role, scope.as_deref()).await?;
+            let session = console.session(head.headers, head.extensions, need, scope.as_deref()).await?;
             call(session, body).await.map_err(|status| console.admin().explain(status))
         });
         served.await.map_err(interrupted).flatten().unwrap_or_else(|status| refused(&status))
@@ -113,9 +114,9 @@ pub(super) struct Call {
 }
 
 /// Serves a path that ends with `{project}/{environment}`, for a sender who has the role there.
-pub(super) fn in_environment<F>(
+pub(super) fn in_environment<F, N: Into<Need> + 'static>(
     method: MethodFilter,
-    role: fn(&Query) -> Role,
+    need: fn(&Query) -> N,
     handle: fn(Call) -> F,
 ) -> MethodRouter<Source>
 where
@@ -124,10 +125,10 @@ where
     on(method, move |source: State<Source>, path: Path<(String, String)>, request: Request| async move {
         let Path((project, environment)) = path;
         let query = Query::of(&request);
-        let role = role(&query);
+        let need: Need = need(&query).into();
         let scope = format!("{project}/{environment}");
         let call = move |session, body| handle(Call { session, project, environment, query, body });
-        source.serve(request, role, Some(scope), call).await
+        source.serve(request, need, Some(scope), call).await
     })
 }
 

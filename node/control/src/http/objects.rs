@@ -19,14 +19,21 @@ use serde_json::{Value, json};
 use tonic::{Code, Status};
 
 use super::gateway::{self, Call, Query, Source, in_environment};
-use crate::console::Session;
+use crate::admin::v2::write::is_stop;
+use crate::console::{Need, Session};
 
 /// Fits all objects of the largest document.
 const MAX_BODY_BYTES: usize = 4 << 20;
 
 pub fn routes() -> Router<Source> {
     let reader = |_: &Query| Role::Reader;
-    let writer = |query: &Query| if query.has("dry_run") { Role::Reader } else { Role::Publisher };
+    let writer = |query: &Query| {
+        if query.has("dry_run") {
+            Role::Reader.into()
+        } else {
+            Need { role: Role::Publisher, takes_stops: true }
+        }
+    };
     Router::new()
         .route("/objects/{project}/{environment}", in_environment(MethodFilter::GET, reader, query))
         .route("/objects/{project}/{environment}", in_environment(MethodFilter::POST, writer, change))
@@ -109,6 +116,7 @@ async fn change(call: Call) -> Result<Response, Status> {
     if dry_run.is_some() {
         asked.options.get_or_insert_default().set_mode(Mode::DryRun);
     }
+    session.check_place(is_stop(&asked))?;
     let written = session.write(asked.clone()).await?;
     gateway::respond(move || json!(views::ChangedObjects::new(&asked, written))).await
 }

@@ -25,9 +25,11 @@ use self::alert::{Alert, MAX_BODY_BYTES};
 use self::seen::Seen;
 use super::gateway::{self, Call, Query, Source, in_environment};
 use crate::admin::rollout::{additions_to, undone_by_abort};
+use crate::console::Need;
 
 pub fn routes() -> Router<Source> {
-    let change = in_environment(MethodFilter::POST, |_| Role::Publisher, change);
+    let change =
+        in_environment(MethodFilter::POST, |_| Need { role: Role::Publisher, takes_stops: true }, change);
     Router::new().route("/rollout/{project}/{environment}", change)
 }
 
@@ -47,6 +49,7 @@ async fn change(call: Call) -> Result<Response, Status> {
     let webhook = Webhook::of(&mut query)?;
     query
         .finish("action, and reason and version with it; action=stop has id and value instead of version, and action=pass has check and id")?;
+    session.check_place(matches!(webhook, Some(Webhook { effect: Effect::Stop { .. }, .. })))?;
     let is_webhook = webhook.is_some();
     let Step { action, reason, version, stage, request_id, seen } = match webhook {
         None => gateway::read(body, MAX_BODY_BYTES, |bytes| serde_json::from_slice::<Step>(bytes)).await?,

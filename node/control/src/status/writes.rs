@@ -85,7 +85,7 @@ fn conflict(conflict: Conflict, text: String) -> Status {
             reason::ROLLOUT_RUNNING
         }
         Conflict::NeedsApproval { .. } => reason::APPROVAL_NEEDED,
-        Conflict::AheadOfQueue { .. } => reason::OBJECT_CONFLICT,
+        Conflict::AheadOfQueue { .. } | Conflict::StoppedMeanwhile { .. } => reason::OBJECT_CONFLICT,
         Conflict::TakenBack { .. } => reason::REVERTED_BEFORE,
         Conflict::JustTakenBack { .. } | Conflict::StopIsNewer { .. } => reason::ROLLOUT_MOVED,
         Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,

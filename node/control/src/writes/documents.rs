@@ -17,7 +17,7 @@ use meridian_serve::render::cache;
 use parking_lot::Mutex;
 use tokio::sync::OwnedSemaphorePermit;
 
-use super::{Author, Mode, Sender, Shared, What, Write, WriteError};
+use super::{Author, Kind, Mode, Sender, Shared, What, Write, WriteError};
 
 pub(super) type Indexed = Result<Arc<Index>, TooManyObjects>;
 
@@ -229,6 +229,7 @@ impl<'a> Documents<'a> {
                 })?;
                 (&self.shared.dry_runs, Some(place))
             }
+            _ if self.write.kind() == Kind::Stop => (&self.shared.stops, None),
             Author::Operator(_) | Author::Cluster(_) => (&self.shared.validations, None),
         };
         let turn = lane.take(&self.write.at.project, self.sender.time_left()).await;

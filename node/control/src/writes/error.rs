@@ -153,6 +153,13 @@ pub(crate) enum Conflict {
         ahead_of_queue(.id)
     )]
     AheadOfQueue { at: EnvironmentRef, id: Id },
+    #[error(
+        "{} stays stopped, because it was stopped while this change was waiting: see who did that in `meridian audit tail`, and \
+         then end the stop with `meridian flag resume {at} {}`",
+        Shown(.id),
+        as_argument(.id)
+    )]
+    StoppedMeanwhile { at: EnvironmentRef, id: Id },
     /// `doubts` is never empty. `others` are the other flags of the request, and `ways` the commands that work.
     #[error(
         "nothing is stopped, because {}{} cannot be stopped without a value: {}",

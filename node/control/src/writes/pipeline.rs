@@ -15,11 +15,13 @@ use meridian_model::queue::QueuedChange;
 use meridian_model::{Format, Mutation, Outcome, Refusal};
 use meridian_replication::Lookup;
 use meridian_replication::reads::catalog::View;
+use tokio::time::Instant;
 
 use super::attempt::{Attempt, Prepared};
 use super::changes::record_changes;
 use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
+use super::line::Turn;
 use super::lists::prepare_list;
 use super::log::Log;
 use super::objects::prepare_objects;
@@ -126,6 +128,10 @@ impl<'a> Job<'a> {
             // Boxed, as are other rare paths, so that they do not enlarge the future of a publish.
             return Box::pin(self.dry_run(what)).await;
         }
+        let (line, at, arrived) = (&self.shared.line, &self.write.at, Instant::now());
+        if self.write.may_end_stop() {
+            line.note_arrival(at, self.write.id);
+        }
         // A change of objects is made on the newest document, so two of them would conflict. Others stay concurrent.
         let mut turn = match self.write.what {
             What::Objects { .. } | What::Reconciliation(_) | What::Schemas => {
@@ -136,6 +142,10 @@ impl<'a> Job<'a> {
         for _ in 0..MAX_ATTEMPTS {
             match self.attempt(what).await {
                 Err(WriteError::Refused(Refusal::Stale)) => {}
+                Ok(receipt) if !receipt.stops.is_empty() => {
+                    line.note_stop(at, arrived, receipt.stops.iter().map(|pin| &pin.id));
+                    return Ok(receipt);
+                }
                 receipt => return receipt,
             }
             // Otherwise a series of changes could overtake each attempt of an abort.
@@ -240,6 +250,13 @@ impl<'a> Job<'a> {
             Validated::Reconciliation(source) => Box::pin(prepare_reconciliation(attempt, *source)).await,
             Validated::Schemas => Ok(Prepared::nothing(&view.directory, &self.write.at)),
         }?;
+        let ended =
+            prepared.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect.ends_pin());
+        if let Some(pin) =
+            ended.map(|hit| &hit.pin).find(|pin| self.shared.line.is_overtaken(self.write.id, &pin.id))
+        {
+            return Err(Conflict::StoppedMeanwhile { at: self.write.at.clone(), id: pin.id.clone() }.into());
+        }
         let options = &self.write.options;
         if !options.schemas.is_empty() {
             Box::pin(schemas::change(attempt, &mut prepared)).await?;
@@ -360,10 +377,15 @@ impl<'a> Job<'a> {
             .map(Some)
     }
 
-    async fn take_turn(&self) -> Result<impl Sized + use<>, WriteError> {
+    async fn take_turn(&self) -> Result<Turn, WriteError> {
         self.log.check_leader()?;
-        let at = &self.write.at;
-        self.shared.turns.take(at, self.sender.time_left()).await.ok_or_else(|| {
+        let (line, at, deadline) = (&self.shared.line, &self.write.at, self.sender.deadline);
+        if self.write.kind() == Kind::Stop {
+            let busy =
+                || WriteError::Busy(format!("too many stops of {at} wait: name several flags in one stop"));
+            return line.wait_as_stop(at, deadline).await.ok_or_else(busy);
+        }
+        line.wait_as_edit(at, deadline).await.ok_or_else(|| {
             WriteError::Busy(format!("too many changes of {at} wait: put several objects into one change"))
         })
     }

@@ -291,6 +291,13 @@ impl Write {
         classify(&self.what, &self.options)
     }
 
+    /// Whether it names a flag in a way that ends the flag's stop.
+    pub(super) fn may_end_stop(&self) -> bool {
+        let What::Objects { changes, .. } = &self.what else { return false };
+        self.kind() != Kind::Stop
+            && (!self.options.over.is_empty() || changes.iter().any(|named| named.change.intent().lifts()))
+    }
+
     /// Whether it only restores objects as they were in earlier versions.
     pub(super) fn only_rolls_back(&self) -> bool {
         matches!(&self.what, What::Objects { changes, .. } if changes.iter().all(|named| matches!(named.change, ObjectChange::AsInVersion(_))))

@@ -47,6 +47,13 @@ pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<Writ
     Ok(response)
 }
 
+/// Whether a request makes nothing but stops. Such a request has capacity of its own on its way to the leader.
+pub(crate) fn is_stop(request: &WriteRequest) -> bool {
+    let Some(write_request::What::Objects(objects)) = &request.what else { return false };
+    request.options.as_ref().is_none_or(|options| options.mode() == pb::Mode::Unspecified)
+        && changes(objects.clone()).is_ok_and(|changes| changes.iter().all(|named| named.change.is_stop()))
+}
+
 fn what(given: Option<write_request::What>) -> Result<What, Status> {
     use write_request::What as Given;
     Ok(match given {

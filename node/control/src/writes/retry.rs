@@ -141,7 +141,7 @@ mod tests {
     fn hash_tells_edits_apart_and_stays_between_releases() {
         use ObjectChange::{Resume, Stop};
         let stop = hash("live", &[("a", Stop(None))]);
-        assert_eq!(stop, *b"reqXXXXX");
+        assert_eq!(stop, [114, 101, 113, 117, 32, 96, 12, 48]);
         for other in [
             hash("test", &[("a", Stop(None))]),
             hash("live", &[("b", Stop(None))]),

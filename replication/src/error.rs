@@ -45,7 +45,7 @@ pub enum ProposeError {
     Stopping,
     /// Not appended. `nodes` describes the members and edges that prevent it.
     #[error(
-        "this needs state version {version}, but {}: upgrade or remove them, and check `max_state_version`",
+        "this needs state version {version}, but {}: start, upgrade or remove them, and check `max_state_version`",
         .nodes.join("; ")
     )]
     UpgradeNeeded { version: u32, nodes: Vec<String> },

@@ -11,7 +11,6 @@ use std::time::{Duration, SystemTime};
 use futures::future::BoxFuture;
 use futures::stream::BoxStream;
 use meridian_model::facts::Facts;
-use meridian_model::state::Remembered;
 use meridian_model::{Command, Document, Mutation, Outcome, Release, RequestId, wire};
 use meridian_proto::formats::MIN_STATE;
 use meridian_proto::raft::ClientReport;
@@ -38,7 +37,7 @@ use crate::storage;
 use crate::storage::metrics::{Flushes, StorageMetrics};
 use crate::time::millis;
 use crate::trace::Step;
-use crate::types::{EncodedCommand, Reply, TypeConfig};
+use crate::types::{EncodedCommand, Lookup, Reply, TypeConfig};
 
 /// A shorter silence of the voters can be a busy machine, which must not make outcomes unknown.
 const MIN_CUT_OFF_TIME: Duration = Duration::from_secs(1);
@@ -52,13 +51,6 @@ const MIN_PROPOSAL_BYTES: usize = 1 << 10;
 
 /// Larger proposals run one at a time, because two large entries in a row would delay heartbeats.
 const LARGE_PROPOSAL_BYTES: usize = 256 << 10;
-
-/// What the state knows of a request at one revision.
-pub struct Lookup {
-    /// `None` if the request is undecided, or older than the newest 131,072.
-    pub first: Option<Remembered>,
-    pub revision: u64,
-}
 
 /// A running member of the cluster. Cheap to clone. The member runs on its own threads until
 /// [`Handle::stop`].

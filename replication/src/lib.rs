@@ -39,7 +39,7 @@ mod wire;
 
 pub use cluster::NodeReport;
 pub use error::{FatalError, Leader, ProposeError, ReadError, StartError};
-pub use handle::{Committed, Export, Handle, Lookup};
+pub use handle::{Committed, Export, Handle};
 pub use member::NodeStatus;
 pub use membership::change::{ChangeError, ListedMember, MembersChanged, MembershipChange};
 pub use membership::leadership::TransferError;
@@ -63,7 +63,7 @@ pub use storage::metrics::{FLUSH_MICROS, Flushes, StorageMetrics};
 pub use storage::space::{DiskClaim, Space};
 pub use timing::{Profile, Timing};
 pub use trace::Cause;
-pub use types::Member;
+pub use types::{Lookup, Member};
 
 /// Starts a member: restores its state from the data directory, and joins the others.
 ///

@@ -5,6 +5,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use meridian_model::Outcome;
+use meridian_model::state::Remembered;
 
 pub(crate) use self::membership_edit::MembershipEdit;
 
@@ -67,6 +68,13 @@ impl fmt::Display for Member {
 /// An encoded `Command` of `meridian.raft.v1`.
 #[derive(Clone, PartialEq, Eq)]
 pub(crate) struct EncodedCommand(pub(crate) Bytes);
+
+/// What the state knows of a request at one revision.
+pub struct Lookup {
+    /// `None` if the request is undecided, or older than the newest 131,072.
+    pub first: Option<Remembered>,
+    pub revision: u64,
+}
 
 /// The result of applying an entry, for its proposer.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,7 +13,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [Bug; 33] = [
+const BUGS: [Bug; 32] = [
     bug("ack-before-quorum", 1, "a leader takes entries for written that no follower was sent"),
     bug("skip-fsync", 1, "the log says that entries are durable before they are"),
     bug("ignore-failed-sync", 1, "a failed sync counts as a durable one"),

@@ -134,6 +134,7 @@ pub mod rule {
         RESTORE_SOURCE = "restore/source";
         QUEUE_DROPPED = "queue/dropped";
         QUEUE_UNDOES = "queue/undoes";
+        REQUEST_REPEATED = "request/repeated";
         ROLLOUT_SCHEDULE = "rollout/schedule";
         RULES_COUNTRY = "rules/country";
         RULES_IGNORED = "rules/ignored";

@@ -224,7 +224,8 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let [oldest, newest] =
         [meridian_proto::formats::MIN_STATE, meridian_proto::formats::STATE].map(u64::from);
     let max_state_version =
-        root.number("max_state_version", newest, oldest..=newest, "for this program") as u32;
+        root.number("max_state_version", newest, oldest..=newest, "for this program: remove the setting")
+            as u32;
     let freshness = Freshness::read(&mut root);
     let drain = Drain::read(&mut root);
     let http = Http::read(&mut root);

@@ -114,7 +114,9 @@ fn commands_page_is_current() {
     let hint = &whoami[whoami.find("\n\nConnection options").unwrap()..];
     let exit_codes = &whoami[whoami.find("\n\nExit codes").unwrap()..whoami.len() - hint.len()];
     let commands = interface("command ")
-        .filter(|line| !line.starts_with('-') && !line.contains(" -") && !line.contains(['<', '(']));
+        .filter(|line| !line.starts_with('-') && !line.contains(" -") && !line.contains(['<', '(']))
+        // These are second names of `flag` and `limit`.
+        .filter(|line| !matches!(line.split(' ').next(), Some("object" | "quota")));
     let helps: Vec<_> = commands
         .map(|it| (it, help(it).replace(hint, "").replace(exit_codes, "").replace(output, "")))
         .collect();

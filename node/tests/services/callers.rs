@@ -57,7 +57,7 @@ async fn role_and_size_are_refused_before_body() {
     let node = Node::start().await;
     for (role, method, code, says) in [
         (Role::Edge, "Publish", Code::PermissionDenied, "is an edge"),
-        (Role::Reader, "Rollback", Code::PermissionDenied, "takes a publisher"),
+        (Role::Reader, "ChangeRollout", Code::PermissionDenied, "takes a publisher"),
         (Role::Admin, "CreateKey", Code::OutOfRange, "4194304 bytes"),
     ] {
         let token = format!("token-for-calling-{method}");

@@ -12,7 +12,7 @@ use tonic::{Code, Status};
 
 use crate::client::*;
 use crate::daemon::{Answer, Cluster, Daemon, get, until};
-use crate::node::{KEY, Node, bearing, next, operator, refusal};
+use crate::node::{KEY, Node, bearing, create_list, next, operator, refusal};
 use crate::statsig::PROJECT;
 
 /// The edges' operator token.
@@ -206,6 +206,7 @@ async fn older_edge_behind_an_edge_holds_back_the_upgrade_and_gets_no_unknown_ro
 
     edge.stop().await;
     until("the edges are forgotten", async || finish().await.is_ok()).await;
+    node.submit(create_list("vip")).await.unwrap();
     let request = bearing(FollowRequest { region: "a".to_owned(), ..Default::default() }, EDGES);
     let mut stream = RelayServiceClient::new(node.channel()).follow(request).await.unwrap().into_inner();
     assert_eq!(refusal(&next(&mut stream).await.unwrap_err()).reason, "upgrade-needed");

@@ -19,13 +19,12 @@ use super::applied::AppliedState;
 use super::documents::missing;
 use super::publisher::{Changes, Publisher};
 use super::store::{Capture, Store};
-use crate::handle::Lookup;
 use crate::platform::block_in_place;
 use crate::reads::catalog::{OtherRegions, Served, View};
 use crate::storage::Error;
 use crate::storage::snapshot::{Snapshot, SnapshotFile};
 use crate::trace::{Cause, Step};
-use crate::types::{Entry, LogId, Reply, SnapshotMeta, StoredMembership, TypeConfig};
+use crate::types::{Entry, LogId, Lookup, Reply, SnapshotMeta, StoredMembership, TypeConfig};
 
 /// Bounds how far the view lags behind the state while many entries are applied.
 const MAX_BATCH_ENTRIES: usize = 256;

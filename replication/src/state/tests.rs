@@ -96,7 +96,7 @@ async fn replay_restores_the_state_and_counts_no_arrivals() {
     let handle = start(temp.path()).unwrap();
     assert_releases(&handle, 3).await;
     assert_eq!(handle.catalog().take_arrivals().last.len(), 0);
-    assert!(before.directory.audit(0).eq(handle.catalog().view().directory.audit(0).take(5)));
+    assert!(before.directory.audit(0).eq(handle.catalog().view().directory.audit(0).take(6)));
     assert_eq!((handle.storage().documents, handle.storage().document_bytes), (2, stored.document_bytes));
     handle.stop().await;
 }
@@ -144,7 +144,6 @@ async fn rollout_documents_stay_in_memory_and_survive_restart() {
     let handle = with_environment(temp.path()).await;
     propose(&handle, paced("1", Pace::Now)).await;
     propose(&handle, step(Step::Abort)).await;
-    assert_eq!(handle.catalog().view().directory.state_version(), 1, "only a policy raises the version");
 
     let policy =
         Some(Policy { stages: vec![vec!["canary".parse().unwrap()]], bake_s: 60, ..Policy::default() });

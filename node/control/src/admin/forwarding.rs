@@ -83,10 +83,7 @@ impl Middleware for Forwarding {
         // Not a refusal as busy, because the client would avoid this node for up to a second. The death of a leader fills
         // the places, and this node may be the next leader.
         let too_many = || unsent("it is forwarding too many, so send fewer concurrent commands");
-        let is_stop = head.uri.path().ends_with("/Write")
-            && message
-                .get(PREFIX_BYTES..)
-                .is_some_and(|bytes| WriteRequest::decode(bytes).is_ok_and(|it| is_stop(&it)));
+        let is_stop = head.uri.path().ends_with("/Write") && has_stop(message.clone());
         let forward = |head| timeout_at(deadline, self.forward(&leader, head, message, deadline));
         let unknown = |why: String| {
             Status::deadline_exceeded(format!(
@@ -179,6 +176,12 @@ async fn read(head: &Parts, body: Body) -> Result<Bytes, Status> {
         Ok(status) => *status,
         Err(_) => Status::out_of_range(format!("the message has more than {max_bytes} bytes")),
     })
+}
+
+/// Whether a message with its prefix is a stop. Decoding copies no document.
+fn has_stop(mut message: Bytes) -> bool {
+    let body = message.split_off(PREFIX_BYTES.min(message.len()));
+    WriteRequest::decode(body).is_ok_and(|request| is_stop(&request))
 }
 
 /// The request for the leader. It lacks the headers of proxies, because the leader may trust this node's address as one.

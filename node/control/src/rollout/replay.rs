@@ -18,7 +18,7 @@ use meridian_serve::adoption::{
     self, Baselines, ClientId, Clients, Counted, Delivery, Exposed, Holds, Poll, Report, TrackedStream,
 };
 
-use super::judge::tests::rollout;
+use super::judge::tests::{record_loss, rollout};
 use super::judge::{Decision, Evidence, Seen};
 use super::survey::{Node, Survey, question};
 
@@ -213,6 +213,10 @@ impl World {
         self.kept = survey.kept;
         match decision {
             Decision::Propose(Step::Revert(_), _) => Some(End::Reverted),
+            Decision::Propose(Step::Lost(loss), _) => {
+                record_loss(&mut self.rollout, loss);
+                None
+            }
             Decision::Propose(_, result) if result.starts_with("good") => Some(End::Good),
             Decision::Propose(_, result) if result.starts_with("tested nothing") => Some(End::Untested),
             Decision::Propose(step, reason) => panic!("{step:?}: {reason}"),

@@ -69,11 +69,13 @@ impl Writes {
         self.check_overrides(sender, write)?;
         write.check()?;
         let job = Job::new(&self.0, sender, write);
+        let head = job.log.view().directory.head(&write.at);
         let mut receipt = match write.options.mirror {
             Some(mirror) => Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await?,
             None => job.run().await.map_err(|error| super::running::explain(&self.0, &write.at, error))?,
         };
         receipt.kind = Some(write.kind());
+        retry::warn_if_outdated(&mut receipt, head);
         self.0.interventions.count(write, &receipt);
         super::mirror::warn_of_pause(&job.log.view().directory, &write.at, &mut receipt);
         if receipt.written.is_some() {

@@ -2,9 +2,10 @@
 //!
 //! The log remembers the hash with the request id. So a retry takes effect once, even if it is prepared on its own result.
 
+use meridian_flags::findings::{Finding, rule};
 use meridian_model::facts::Origin;
 use meridian_model::state::Remembered;
-use meridian_model::{Mutation, Outcome, Refusal, Release, checksum, wire};
+use meridian_model::{Mutation, Outcome, Refusal, Release, Version, checksum, wire};
 use meridian_replication::Committed;
 
 use super::attempt::Attempt;
@@ -98,6 +99,20 @@ pub(super) async fn first_receipt(
         _ => Receipt::new(Effect::Released, 0),
     };
     log.complete(receipt, Committed { revision, outcome })
+}
+
+/// Keeps a late retry from passing for a new change. `head` is the newest version when the request arrived.
+pub(super) fn warn_if_outdated(receipt: &mut Receipt, head: Version) {
+    let version = receipt.newest_version;
+    if matches!(receipt.effect, Effect::Released | Effect::Aborted) && (1..head).contains(&version) {
+        // They compare the document with the newest version, and not with the one that it replaced.
+        receipt.descriptions.clear();
+        let text = format!(
+            "nothing is changed now, because an earlier attempt with this request id has made version {version}. The newest \
+             is {head}, which may have undone it: to make the change again, leave out --request-id"
+        );
+        receipt.warnings.insert(0, Finding::warning(rule::REQUEST_REPEATED, text));
+    }
 }
 
 /// Whether this kind of request can have had an outcome. `made` is the environment's release of that version.

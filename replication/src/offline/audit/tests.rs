@@ -77,7 +77,8 @@ async fn a_running_node_reads_its_disk_and_not_its_memory() {
     }
     fs::write(&file, bytes).unwrap();
     let problem = handle.verify_audit(0).await.unwrap().problem.unwrap();
-    assert_eq!(problem.sequence, Some(7), "{problem}");
+    // The first record is the raise of the state version.
+    assert_eq!(problem.sequence, Some(8), "{problem}");
     handle.stop().await;
 }
 

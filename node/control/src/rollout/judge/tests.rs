@@ -41,6 +41,12 @@ pub(in crate::rollout) fn rollout(bake_s: u64) -> Rollout {
     }
 }
 
+/// As the log does.
+pub(in crate::rollout) fn record_loss(rollout: &mut Rollout, loss: rollout::Loss) {
+    rollout.losses.retain(|known| (&known.region, known.key) != (&loss.region, loss.key));
+    rollout.losses.push(loss);
+}
+
 /// Version 42 has baked in `canary`, which has nodes 0 and 1. Node 2 is in `rest`.
 struct Case {
     rollout: Rollout,
@@ -119,6 +125,10 @@ impl Case {
                     reason: reason.clone(),
                 });
                 format!("record {reason}")
+            }
+            Decision::Propose(Step::Lost(loss), _) => {
+                record_loss(rollout, loss);
+                self.round(0)
             }
             Decision::Propose(step, _) => panic!("{step:?}"),
             Decision::Hold(hold) => format!("hold {}", hold.text),

@@ -39,8 +39,13 @@ pub(crate) fn state_words(change: &QueuedChange, now_ms: u64) -> String {
 }
 
 pub(crate) fn line(queued: &Queued, at: &str) -> String {
-    let is_planned = |change: &&QueuedChange| change.waits_for != WaitsFor::Rollout || change.steps.len() > 1;
-    if let Some(change) = queued.change.as_ref().filter(is_planned) {
+    let Some(change) = &queued.change else {
+        return format!(
+            "queued, and has left the queue already: `meridian outcome {}` shows how it ended",
+            queued.ticket
+        );
+    };
+    if change.waits_for != WaitsFor::Rollout || change.steps.len() > 1 {
         let mut state = state_words(change, now_ms());
         if let Some(share) = change.ramp.as_ref().and_then(|ramp| ramp.shares.last()) {
             state = format!("ramps to {share} %, and {state}");
@@ -166,9 +171,12 @@ mod tests {
             (1, Some(9_500), "queued behind version 42, with 1 other change; begins in 10 s"),
             (0, None, "queued behind version 42; that rollout waits for an operator"),
         ] {
-            let queued =
-                Queued { behind_version: 42, others, begins_in_ms, ticket: String::new(), change: None };
+            let change = Some(meridian_client::proto::admin_v2::QueuedChange::default().into());
+            let queued = Queued { behind_version: 42, others, begins_in_ms, ticket: "7".to_owned(), change };
             assert_eq!(line(&queued, "shop/live"), expected);
+            assert!(
+                line(&Queued { change: None, ..queued }, "shop/live").contains("has left the queue already")
+            );
         }
     }
 }

@@ -52,10 +52,9 @@ fn stop_that_is_repeated_after_its_resume_says_that_it_changes_nothing() {
     publish(&at, &shop(10), "");
     let stop = "flag stop ENV cart --request-id 0b0c7a52-5d0e-4a51-9c57-3f0d6c1e8a44";
     at.run(stop).ok();
-    assert!(!at.run(stop).stderr.contains("request/repeated"));
+    assert!(!at.run(stop).ok().contains("request/repeated"));
     at.run("flag resume ENV cart").ok();
-    let late = at.run(stop);
-    assert!(late.code == 0 && late.stderr.contains("has made version 2. The newest is 3"), "{late:#?}");
+    at.says(stop, 0, &["has made version 2. The newest is 3", "request/repeated"]);
     assert_eq!((head(&at), gets(&at, "cart", 3)), (3, json!(true)));
 }
 

@@ -7,7 +7,7 @@ set -euo pipefail
 cd "$(dirname "$0")/.."
 
 # The modules of node/tests/services and node/tests/e2e that test writes. With all tests, an hour would try only a few mutants.
-TESTS_OF_WRITES=(writes flags history id_lists launches mirrors mitigations objects pins publish_checks queue resumes stops)
+TESTS_OF_WRITES=(writes authored flag_rollback flags history id_lists launches mirrors mitigations objects pins publish_checks queue resumes stops)
 
 case ${1:-} in
     flags) rules=node/flags/src tests=() ;;

@@ -103,7 +103,7 @@ def project(size_bytes: int) -> str:
 
 def measure(node: Node, healthy: int, hung: int) -> Figures:
     """The time runs from the start of the command, because a stream may have the stop before the command has its answer."""
-    node.run("flag", "enable", ENVIRONMENT, "gate-7")
+    node.run("flag", "resume", ENVIRONMENT, "gate-7")
     with streams(node, hung), streams(node, healthy) as reading:
         began = time.perf_counter()
         with running(node.start("flag", "stop", ENVIRONMENT, "gate-7", "--now", "--reason", "bench")):

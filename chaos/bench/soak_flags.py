@@ -93,7 +93,7 @@ class Flags:
         if step % 2 == 1:
             self.publish(on)
         else:
-            self.node.run("flag", "stop" if is_stopped else "enable", self.environment, STOPPED, "--now", "--reason", "soak")
+            self.node.run("flag", "stop" if is_stopped else "resume", self.environment, STOPPED, "--now", "--reason", "soak")
         self.wait_for_clients()
         return 1
 

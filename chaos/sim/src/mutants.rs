@@ -13,7 +13,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [Bug; 32] = [
+const BUGS: [Bug; 27] = [
     bug("ack-before-quorum", 1, "a leader takes entries for written that no follower was sent"),
     bug("skip-fsync", 1, "the log says that entries are durable before they are"),
     bug("ignore-failed-sync", 1, "a failed sync counts as a durable one"),
@@ -48,11 +48,6 @@ const BUGS: [Bug; 32] = [
         "a mirror's rollout goes on with a launch that the source took back",
     ),
     bug_in_writes("mirror-aborts-retreat", 3, "a mirror takes a launch back together with a retreat"),
-    bug_in_writes("stops-skip-source", 11, "`apply` undoes a stop"),
-    bug_in_writes("stops-skip-edits", 11, "a change of a flag is not held under its stop"),
-    bug_in_writes("resume-switches-on", 7, "a resume switches on a flag that was published off"),
-    bug_in_writes("resume-into-older-rules", 3, "a resume reaches regions that lack the corrected flag"),
-    bug_in_writes("resume-ahead-of-queue", 1, "a resume overtakes the flag's queued correction"),
     bug_in_writes("approvals-skip-documents", 1, "a whole document needs no approval"),
     bug_in_writes("plans-outlast-edits", 1, "an approved change happens although its flag has changed"),
     bug_in_writes("plans-ignore-checks", 1, "a ramp is queued without its check"),

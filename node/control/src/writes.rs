@@ -7,8 +7,9 @@
 //! | `route` | the kind of a write, and its way to the regions |
 //! | `request`, `receipt`, `error` | what goes in and comes out |
 //! | `attempt`, `log` | what the preparation of a write may see, and what proposes its result |
-//! | `publish`, `rollback`, `objects`, `lists`, `reconciliation` | what each kind of write proposes |
-//! | `rollback_target` | the stops and resumes that a plain rollback passes over |
+//! | `publish`, `rollback`, `flag_rollback`, `objects`, `lists`, `reconciliation` | what each kind of write proposes |
+//! | `rollback_target` | what a plain rollback must know about stops and other rollbacks |
+//! | `authored` | the documents of releases without their stops |
 //! | `retry` | how a repeated request is recognised, and what it is told |
 //! | `mirror` | the writes of mirrors, their syncs, and the rule that off wins |
 //! | `mitigations` | whether a rollout is a mitigation |
@@ -24,12 +25,14 @@
 
 mod approvals;
 mod attempt;
+mod authored;
 mod changes;
 mod checks;
 mod documents;
 mod draft;
 mod error;
 mod faults;
+mod flag_rollback;
 mod interventions;
 mod line;
 mod lists;

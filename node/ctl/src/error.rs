@@ -221,7 +221,7 @@ impl CommandError {
                     }
                     reason::ID_LIST_CONFLICT => (Kind::VersionConflict, "repeat the command, or plan again".to_owned()),
                     // The message has the way out.
-                    reason::OBJECT_CONFLICT if findings.iter().any(|it| it.rule == rule::STOP_UNFORCED) => {
+                    reason::OBJECT_CONFLICT if findings.is_empty() || findings.iter().any(|it| it.rule == rule::STOP_UNFORCED) => {
                         (Kind::VersionConflict, String::new())
                     }
                     reason::OBJECT_CONFLICT => {

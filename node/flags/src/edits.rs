@@ -28,7 +28,7 @@ use crate::objects::{Id, Index, ObjectError, Type, resolve, stop, switch};
 use crate::rules;
 use crate::stops::{self, Resumption, Stop};
 
-pub use check::{check, effect};
+pub use check::{check, check_indexed, effect};
 pub use rewording::{Content, Rewording};
 
 #[derive(Clone, Debug)]
@@ -53,10 +53,6 @@ pub enum Change {
 }
 
 impl Change {
-    pub(crate) fn is_switch(&self) -> bool {
-        matches!(self, Self::Switch(_) | Self::Disable | Self::Stop | Self::Force(_) | Self::Resume(_))
-    }
-
     /// The id that this change of `name` is about. One of the documents has it, or the change adds it.
     pub fn resolve(&self, name: &str, documents: &[&Index]) -> Result<Id, ObjectError> {
         let resolved = resolve(name, |id| {

@@ -121,7 +121,6 @@ pub mod rule {
         STOP_NO_FLAG = "stop/no-flag";
         STOP_OTHER_ITEM = "stop/other-item";
         STOP_NONE = meridian_proto::rule::STOP_NONE;
-        STOP_NOT_RESUMED = "stop/not-resumed";
         STOP_SAFE_VALUE = "stop/safe-value";
         STOP_SAME_RULES = "stop/same-rules";
         STOP_STILL_OFF = "stop/still-off";

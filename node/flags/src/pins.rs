@@ -1,10 +1,10 @@
 //! The rules of pins (ADR 0028). The leader asks [`judge()`] about each write, and the log only stores the result.
 
-mod below;
+mod authored;
+mod edit;
 mod hits;
 mod judge;
 mod keep;
-mod layer;
 mod lists;
 mod make;
 mod ruling;
@@ -12,18 +12,11 @@ mod stops;
 #[cfg(test)]
 mod tests;
 
+pub use authored::{Forms, Hidden, authored};
+pub use edit::{Changed, edit};
 pub use hits::{Effect, PinHit, Switched, Writer};
-pub use judge::{Named, WholeWrite, Write, is_switched_here, judge};
-pub use layer::{Layer, Layered, lifted, resumed};
+pub use judge::{Named, ObjectsWrite, WholeWrite, Write, is_switched_here, judge};
 pub use lists::HeldIds;
 pub use make::{Maker, NewPins, Step};
 pub use ruling::{OtherItem, Ruling};
 pub use stops::{Stops, held, only_stops, stop_of};
-
-#[cfg(test)]
-use tests::planted;
-
-#[cfg(not(test))]
-const fn planted(_bug: &str) -> bool {
-    false
-}

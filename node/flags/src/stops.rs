@@ -8,6 +8,7 @@ use std::borrow::Cow;
 use meridian_model::Shown;
 use meridian_model::document::Format;
 use meridian_model::ids::Digest;
+use meridian_model::pin::Numbered;
 
 use crate::formats::safe_value::chosen;
 use crate::formats::{dialect, stopping};
@@ -16,6 +17,7 @@ use crate::json::{Kind, Node};
 use crate::objects::stop::{Forcing, Targets, has_record, is_stub, set_at, value_at};
 use crate::objects::switch::{self, Position};
 use crate::objects::{Id, Index, Object, ObjectError, ObjectValue, STOP_RECORD, SafeValue, Type};
+use crate::pins::stop_of;
 
 pub use resume::{Resumption, published_in};
 pub use safe_values::removed_safe_values;
@@ -30,8 +32,6 @@ pub struct Stop {
     ends_groups: bool,
     /// The flag is inside an entry of plain JSON. The stop then changes one boolean that exists, and has no stub.
     pub(crate) is_nested: bool,
-    /// It meets the flag as it was published, so a rule with the form of a stop is the author's, and stays below it.
-    meets_published: bool,
     format: Format,
     targets: Vec<String>,
     /// The flag from which the stop was made.
@@ -78,7 +78,7 @@ impl Stop {
     }
 
     fn afresh(index: &Index, id: &str, value: SafeValue) -> Self {
-        Self { ends_groups: true, meets_published: true, ..Self::with(index, id, value) }
+        Self { ends_groups: true, ..Self::with(index, id, value) }
     }
 
     /// The stop that a document holds.
@@ -99,15 +99,10 @@ impl Stop {
             is_declared: false,
             ends_groups: !is_running_experiment(index, id),
             is_nested: index.nested(id).is_some(),
-            meets_published: false,
             format: index.format(),
             targets: index.targets(id).map(str::to_owned).collect(),
             source: index.get(id).map_or("", |object| index.source(object)).to_owned(),
         }
-    }
-
-    pub(crate) fn over_published(&self) -> Self {
-        Self { meets_published: true, ..self.clone() }
     }
 
     pub(crate) fn with_targets_of(&self, index: &Index, id: &str) -> Self {
@@ -147,8 +142,8 @@ impl Stop {
         let stub = || layout.write(&canonical(&(stopping.stub)(Node::of(&self.source), &self.value)));
         let text = old.map_or_else(|| stub().into(), Cow::from);
         let node = Node::of(&text);
-        let is_published = self.meets_published && !has_record(node);
-        let unforced = if is_published { text.to_string() } else { lift(of_type, node, layout) };
+        // A rule with the form of a stop is the author's, and stays below this one. A flag has only one record.
+        let unforced = if has_record(node) { lift(of_type, node, layout) } else { text.to_string() };
         let mut forcing = Forcing::new(of_type, node, unforced, layout);
         forcing.is_stub |= object.is_none();
         forcing.needs_record = stopping.needs_record;
@@ -284,27 +279,8 @@ pub(crate) fn merge(of_type: Type, old: Node<'_>, patch: Node<'_>, layout: Layou
     }
 }
 
-/// Lifts the stop from a text that an operator has made from the `served` one, even if it has other variants now.
-pub(crate) fn without_marks_of(of_type: Type, served: Node<'_>, sent: Node<'_>) -> String {
-    let layout = Layout::default();
-    let Some(stopping) = stopping(of_type) else { return sent.text().to_owned() };
-    let rules = |object: Node<'_>| object.member(stopping.rules_member?).map(|rules| canonical(rules.text()));
-    let published = lift(of_type, served, layout);
-    match stopping.rules_member {
-        _ if has_record(sent) => lift(of_type, sent, layout),
-        Some(member) if rules(sent) == rules(served) => {
-            set_at(sent, member, Node::of(&published).member(member).map(Node::text), layout)
-        }
-        // The operator reads a flag that has a record without any marks.
-        _ if !has_record(served) && (stopping.gives)(sent) == (stopping.gives)(served) => {
-            lift(of_type, sent, layout)
-        }
-        _ => sent.text().to_owned(),
-    }
-}
-
 /// The text of an object as its author wrote it, if a stop has replaced members of it. The switch stays.
-pub fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
+pub(crate) fn without_record<'a>(id: &str, text: &'a str) -> Cow<'a, str> {
     match Type::split(id) {
         Some((of_type, _)) if has_record(Node::of(text)) => {
             lift(of_type, Node::of(text), Layout::INDENTED).into()
@@ -369,13 +345,18 @@ fn activity_member(of_type: Type, object: Node<'_>) -> Option<&'static str> {
         .and(Some(experiments.activity_member))
 }
 
-/// A flag that has the record of a stop in `sent`, and none in `served`.
-pub fn with_ended_stop<'a>(served: &Index, sent: &'a Index) -> Option<&'a Id> {
-    let mut marked = sent.objects().iter().map(|flag| &flag.id).filter(|id| has_stop_record(sent, id));
-    marked.find(|id| served.get(id).is_some_and(|now| !now.is_stopped) && !has_stop_record(served, id))
+/// One of these flags that has the record of a stop in `sent`, although it is no longer stopped.
+pub fn with_ended_stop<'a>(
+    served: &Index,
+    sent: &Index,
+    ids: impl Iterator<Item = &'a Id>,
+    pins: &[Numbered],
+) -> Option<&'a Id> {
+    let mut marked = ids.filter(|id| has_stop_record(sent, id));
+    marked.find(|id| served.get(id).is_some() && !has_stop_record(served, id) && stop_of(pins, id).is_none())
 }
 
-pub(crate) fn has_stop_record(index: &Index, id: &str) -> bool {
+pub fn has_stop_record(index: &Index, id: &str) -> bool {
     index.get(id).is_some_and(|object| has_record(Node::of(index.source(object))))
 }
 

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use meridian_flags::formats;
 use meridian_flags::objects::{Id, Index, ObjectError, TooManyObjects};
+use meridian_flags::pins::{Hidden, authored};
 use meridian_model::facts::ChangedIds;
 use meridian_model::{Digest, Document, EnvironmentRef, Format, Release};
 use meridian_replication::platform::offload;
@@ -82,6 +83,8 @@ type Indexed = Result<Arc<Index>, TooManyObjects>;
 
 struct Inner {
     indexes: Table<(Format, Digest), Indexed>,
+    /// By the digest of the served document.
+    authored: Table<(Digest, Hidden), Arc<Index>>,
     answers: Table<answers::Key, answers::CachedAnswer>,
     /// The latest of each environment, from which the next are made.
     rows: Table<EnvironmentRef, Arc<listing::Rows>>,
@@ -101,6 +104,10 @@ fn charge((_, digest): &(Format, Digest), index: &Indexed) -> Charge {
     Charge { owner: Owner::Document(*digest), kind: Kind::Index, bytes }
 }
 
+fn charge_authored((digest, _): &(Digest, Hidden), index: &Arc<Index>) -> Charge {
+    Charge { owner: Owner::Document(*digest), kind: Kind::Index, bytes: index.size_bytes() }
+}
+
 impl Objects {
     /// Has a budget of its own.
     pub fn register(registry: &mut Registry) -> Self {
@@ -115,6 +122,7 @@ impl Objects {
         });
         let inner = Inner {
             indexes: Table::new(derived, charge),
+            authored: Table::new(derived, charge_authored),
             rows: Table::new(derived, listing::charge),
             changes: Table::new(derived, changes::charge_ids),
             explanations: Table::new(derived, changes::charge_explanation),
@@ -188,6 +196,25 @@ impl Objects {
         };
         self.0.index_seconds.observe(started.elapsed().as_secs_f64());
         index.map(Arc::new)
+    }
+
+    /// The authored form of the `served` document, which has this digest. Blocks.
+    pub fn authored(
+        &self,
+        digest: Digest,
+        served: &Arc<Index>,
+        hidden: Hidden,
+    ) -> Result<Arc<Index>, ObjectError> {
+        if hidden.is_empty() {
+            return Ok(served.clone());
+        }
+        let key = (digest, hidden);
+        if let Some(known) = self.0.authored.get(&key) {
+            return Ok(known);
+        }
+        let index = authored(served, &key.1)?;
+        self.0.authored.insert(key, index.clone());
+        Ok(index)
     }
 
     pub fn keep_index(&self, document: &Document, index: Indexed) {

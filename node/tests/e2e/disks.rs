@@ -195,7 +195,7 @@ fn history_leaves_the_reserve_to_a_stop_and_a_clean_up() {
         cluster.publish(&documents.next().unwrap()).code == i32::from(exit::BUSY)
     });
     run("flag stop pay/live checkout --now --reason twice").ok();
-    run("flag enable pay/live checkout").ok();
+    run("flag resume pay/live checkout").ok();
     poll("DISABLED", "growth");
     until("the mirror's switch-offs pass", || !run("get pay/copy").ok().contains("ENABLED"));
     run("rollback shop/live --to 1").ok();

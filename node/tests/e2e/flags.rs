@@ -287,7 +287,10 @@ fn edit_keeps_a_newer_stop_and_a_conflict_names_its_author() {
     live.run("flag stop ENV checkout --message INC-812 --now --reason INC-812");
 
     let on_top = json!({"rules": {"checkout": rules}, "active": {"checkout": true}, "based_on_version": 1});
-    let conflict = live.http("/objects/ENV", on_top, 409)["findings"][0]["message"].to_string();
+    let conflict = live.http("/objects/ENV", on_top, 409).to_string();
+    assert!(conflict.contains("stopped flag/checkout in version 2: INC-812. "), "{conflict}");
+    let unseen = json!({"resume": {"checkout": true}, "based_on_version": 1});
+    let conflict = live.http("/objects/ENV", unseen, 409)["findings"][0]["message"].to_string();
     assert!(conflict.contains("in version 2 by ") && conflict.matches("INC-812").count() == 1, "{conflict}");
     live.http("/objects/ENV", json!({"rules": {"checkout": rules}, "based_on_version": 1}), 200);
     assert_eq!(live.object("checkout")["stopped"], true);
@@ -302,7 +305,7 @@ fn file_of_another_environment_is_set_without_its_version() {
     let staging = Place::with_flags("flags-file/staging", json!({"new": flag("on")}));
     let live = Place::with_flags("flags-file/live", json!({"old": flag("on")}));
     staging.run("flag stop ENV new");
-    staging.run("flag enable ENV new");
+    staging.run("flag resume ENV new");
     let file = file(staging.run("flag get ENV new"));
     live.run(&format!("flag set ENV {}", file.path().display()));
     assert_eq!(live.object("new")["summary"], "everybody");
@@ -332,9 +335,10 @@ fn stop_restores_each_byte_and_is_not_mistaken() {
         assert_eq!(live.json(&format!("flag try ENV {name} a=1"))["published"]["value"], value, "{name}");
     }
     assert_eq!(column(&live.json("flag list ENV")["objects"], "/stopped"), Value::from(vec![true; 5]));
-    live.run("flag enable ENV plain empty ruled forced colour");
+    live.run("flag resume ENV plain empty ruled forced colour");
+    live.run("flag enable ENV plain");
     assert_eq!(live.run("get ENV"), before);
-    assert_eq!(column(&live.json("pin list ENV")["pins"], "/cause"), Value::from(vec!["by_hand"; 5]));
+    assert_eq!(column(&live.json("pin list ENV")["pins"], "/cause"), json!(["by_hand"]));
 }
 
 #[test]
@@ -375,14 +379,14 @@ fn policy_only_token_undoes_no_kill_switch_of_another_operator() {
     let team = Team::new("narrow-switch");
     let deploy = team.operator("narrow-deploy --role publisher --project narrow-switch --policy-only");
     deploy.run("flag stop ENV cart").ok();
-    deploy.run("flag enable ENV cart").ok();
+    deploy.run("flag resume ENV cart").ok();
     team.bob.run("flag stop ENV cart --now --reason INC-2").ok();
-    deploy.run("flag enable ENV cart").fails(6, &["INC-2"]);
+    deploy.run("flag resume ENV cart").fails(6, &["INC-2"]);
     deploy.run("flag rollback ENV cart --to 1").says(&["INC-2", "pin/kept"]);
     deploy.publish(11, 1, "").says(&["INC-2", "pin/kept"]);
     deploy.publish(11, 1, "--over cart").fails(6, &["policy-only"]);
     assert_eq!(team.cart_and_price(), (false, 11));
-    team.ann.run("flag enable ENV cart").ok();
+    team.ann.run("flag resume ENV cart").ok();
 
     team.bob.run("flag disable ENV cart --now --reason INC-3").ok();
     deploy.run("flag rollback ENV cart --to 1").fails(6, &["INC-3"]);

@@ -138,7 +138,6 @@ fn resume_does_not_overtake_a_queued_correction() {
     at.run("flag ramp ENV cart 0 --queue").says(&["cart: 50 % → nobody (once its rules apply)"]);
     let resume = "flag resume ENV cart --now --reason mended";
     at.run(resume).fails(4, &["is still queued", "--again"]);
-    at.run("flag enable ENV cart --now --reason mended --dry-run").says(&["meridian queue list"]);
     at.run(&format!("{resume} --again")).ok();
     at.run("flag list ENV").says(&["ends with the rollout of 2: stopped"]);
 }
@@ -230,13 +229,14 @@ fn alert_stops_a_flag_and_neither_resumes_it_nor_undoes_a_resume() {
 }
 
 #[test]
-fn plan_and_apply_name_the_stop_that_over_would_end() {
+fn apply_over_an_edit_leaves_the_stop_of_its_flag() {
     let at = Fixture::empty("ramped-in-git");
     at.write("ENV.statsig.json", gates(&[("cart", true)]));
     at.run("apply DIR").ok();
     at.run("flag ramp ENV cart 5").ok();
     at.run("flag stop ENV cart --now --reason INC-7").ok();
     at.says("plan DIR", 2, &["INC-7", "--over gate/cart"]);
-    at.run("apply DIR").fails(4, &["by hand", "INC-7", "--over gate/cart"]);
-    at.run("apply DIR --over gate/cart").ok();
+    at.run("apply DIR").fails(4, &["by hand", "--over gate/cart"]);
+    at.run("apply DIR --over gate/cart").says(&["INC-7", "pin/kept"]);
+    assert_eq!(at.served()["feature_gates"]["cart"]["enabled"], false);
 }

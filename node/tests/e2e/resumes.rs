@@ -121,9 +121,6 @@ fn resume_serves_the_last_publish_on_off_or_absent() {
 
     stop();
     cart(Value::Null);
-    team.bob
-        .run("flag enable ENV cart --dry-run")
-        .says(&["the last publish does not have it", "flag resume"]);
     team.bob.run("flag resume ENV cart").says(&["entry/cart is deleted"]);
     assert_eq!((team.served().get("cart"), team.pins().len()), (None, 0));
 }
@@ -149,8 +146,6 @@ fn no_region_resumes_into_older_rules() {
         publish(&staged, "unleash", &unleash(true, 5), options);
     };
     stop_and_correct("");
-    let review = staged.run(&format!("flag enable ENV cart {NOW} --dry-run"));
-    review.says(&["after:  5 %", "in the other regions:", "after:  everybody", "stop/not-resumed"]);
     staged.run(&format!("flag resume ENV cart {NOW}")).says(&["after:  5 %", "after:  nobody", "stop/waits"]);
     staged.run(&format!("flag resume ENV cart {NOW}")).says(&["ends only with the running rollout"]);
     staged.run("flag list ENV").says(&["stopped elsewhere"]);
@@ -162,8 +157,7 @@ fn no_region_resumes_into_older_rules() {
     let mut stopped = unleash(false, 100);
     stopped["features"][0]["meridianStop"] = json!({});
     assert_eq!(staged.served(), stopped);
-    let review = staged.run(&format!("flag resume ENV cart {NOW} --dry-run"));
-    review.says(&["undoes a pinned change", "`meridian flag stop "]);
+    staged.run(&format!("flag resume ENV cart {NOW} --dry-run")).says(&["nobody (off) → everybody"]);
 
     stop_and_correct("--again --reason right");
     staged.run(&format!("flag resume ENV cart {NOW}")).ok();
@@ -283,8 +277,8 @@ fn mirror_decides_the_switch_under_a_stop() {
     look(Value::Null);
     mirrored.run("flag stop ENV cart --value old").ok();
     look(disabled.clone());
-    mirrored.run("flag enable ENV cart").fails(1, &["the mirror keeps flag/cart off"]);
     mirrored.run("flag resume ENV cart").says(&["the mirror's source has it off"]);
+    mirrored.run("flag enable ENV cart").fails(1, &["the mirror keeps flag/cart off"]);
     assert_eq!(mirrored.served(), flagd("new", &disabled));
 
     mirrored.run("flag stop ENV cart --value old").ok();

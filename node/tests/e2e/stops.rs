@@ -50,7 +50,7 @@ fn publish(staged: &Fixture, format: &str, document: &Value) -> String {
 }
 
 #[test]
-fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
+fn stop_gives_the_safe_value_and_resume_restores_the_flag() {
     for (project, format, document, option, value) in [
         ("stop-gate", "statsig", launched(&["cart", "other"]), "", json!(false)),
         (
@@ -82,7 +82,7 @@ fn stop_gives_the_safe_value_and_enable_restores_the_flag() {
         assert!(publish(&staged, format, &document).contains("INC-812"), "{project}");
         publish(&staged, format, &staged.served());
         assert_eq!([gets(&staged, "DE"), gets(&staged, "FR")], [value.clone(), value], "{project}");
-        staged.run("flag enable ENV cart --now --reason over").ok();
+        staged.run("flag resume ENV cart --now --reason over").ok();
         assert_eq!(staged.served(), document, "{project}");
     }
 }
@@ -102,11 +102,11 @@ fn stub_stands_in_for_a_flag_that_a_document_lacks() {
     assert!(publish(&staged, "statsig", &without).contains("unchanged"));
     staged.write("plain", json!({"cart": true}));
     let other_format = "publish ENV DIR/plain --format json --now --reason test --accept format";
-    let refusal = staged.run(other_format).fails(4, &["keep its format", "--over gate/cart"]);
+    let refusal = staged.run(other_format).fails(4, &["keep its format", "meridian flag resume"]);
     assert!(!refusal.contains("--keep-pins"), "{refusal}");
     let again = staged.run(&format!("{other_format} --keep-pins"));
     assert!(again.code == 4 && !again.stderr.contains("--keep-pins"), "{again:#?}");
-    staged.run("flag enable ENV cart --now --reason over").says(&["gate/cart is deleted"]);
+    staged.run("flag resume ENV cart --now --reason over").says(&["gate/cart is deleted"]);
     assert_eq!(staged.served(), without);
 }
 
@@ -141,7 +141,8 @@ fn no_write_of_its_author_undoes_a_stop() {
     assert_eq!(team.cart_and_price(), (false, 11));
     team.ann.run("status").says(&["STOPPED: "]);
 
-    team.bob.publish(12, 1, "--over cart").says(&["pin/ended"]);
+    team.bob.publish(12, 1, "--over cart").says(&["pin/kept"]);
+    team.bob.run("flag resume ENV cart").says(&["pin/ended"]);
     assert_eq!(team.cart_and_price(), (true, 12));
 }
 
@@ -165,7 +166,7 @@ fn retry_is_judged_by_the_document_as_it_was_sent() {
             .map(|it| it.json()["version"].take())
     };
     let first = versions();
-    team.bob.run("flag enable ENV cart").ok();
+    team.bob.run("flag resume ENV cart").ok();
     assert_eq!(versions(), first);
     team.ann.publish(12, 1, publish).fails(1, &["request id"]);
 }
@@ -179,9 +180,9 @@ fn stop_outlasts_a_replaced_rollout_and_an_aborted_resume() {
     team.ann.publish(11, 1, "--replace").says(&["pin/kept"]);
     team.ann.run("rollout abort ENV --reason wrong").ok();
     assert_eq!(team.cart_and_price(), (false, 10));
-    job.run("flag enable ENV cart").fails(6, &["stop-staged-bob"]);
+    job.run("flag resume ENV cart").fails(6, &["stop-staged-bob"]);
 
-    team.ann.run("flag enable ENV cart").ok();
+    team.ann.run("flag resume ENV cart").ok();
     team.ann.run("rollout abort ENV --reason early").ok();
     team.ann.publish(12, 1, "--now --reason test").says(&["pin/kept"]);
 }

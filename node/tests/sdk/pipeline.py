@@ -122,7 +122,7 @@ class Pipeline(threading.Thread):
         time.sleep(1)
 
         self.states.append(State(build + 3, is_on=True))
-        meridian("flag", "enable", self.environment, CHECKOUT)
+        meridian("flag", "resume", self.environment, CHECKOUT)
         self.await_sdk()
 
     def publish(self, state, *options):

@@ -58,7 +58,7 @@ def measure(client, matrix):
             application = Application(sdk, "node", transport)
             application.begin()
             first_s = stop_after(1)
-            node.meridian("flag", "enable", environment.name, name)
+            node.meridian("flag", "resume", environment.name, name)
             application.see(True, "end of the stop")
             last_s = stop_after(ENDS)
     print(f"{client.name}: {first_s:.1f} s after the first end, {last_s:.1f} s after {ENDS} more")

@@ -71,7 +71,7 @@ def test_flagd_follows_each_source_of_the_manual(isolated, binary, keep):
             wait_for(partial(values, flagd.ofrep, STAFF), dict.fromkeys(names, value), source)
 
     all_give(True)
-    for command, value in [("stop", False), ("enable", True)]:
+    for command, value in [("stop", False), ("resume", True)]:
         for name in ALL:
             cluster.meridian("flag", command, "demo/sets", name)
         all_give(value)

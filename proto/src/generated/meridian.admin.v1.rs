@@ -669,7 +669,8 @@ pub mod object_change {
         Enabled(bool),
         #[prost(bool, tag = "5")]
         Delete(bool),
-        /// Deletes an object that this version lacks. A request names at most four versions.
+        /// Deletes an object that this version lacks. A request names at most four versions. From revision 6 on, a request
+        /// that has only 0 here undoes the last change of each object, in all regions immediately.
         #[prost(uint64, tag = "6")]
         AsInVersion(u64),
     }

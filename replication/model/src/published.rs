@@ -8,7 +8,7 @@ use crate::ids::{Digest, Version};
 const MAX_CHANGES: usize = 32;
 
 /// A flag as a write has it, before the leader puts the stop in. The numbers are stored.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Published {
     On = 0,
     Off = 1,

@@ -63,12 +63,6 @@ pub enum Intent {
     Other,
 }
 
-impl Intent {
-    pub fn lifts(self) -> bool {
-        matches!(self, Self::On | Self::Resume | Self::Delete)
-    }
-}
-
 /// A change that leaves the switch as it is, unless `active` is set.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edit {

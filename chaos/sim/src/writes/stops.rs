@@ -1,5 +1,5 @@
 //! The model test of stops. Its model is one sentence: after an acknowledged stop, no client of a current node gets another
-//! value, until the flag is resumed, overridden or deleted by name. That holds through publishes, rollbacks, aborts,
+//! value, until the flag is resumed or deleted by name. That holds through publishes, rollbacks, aborts,
 //! failovers, mirrors, and restores with a reconciliation. It asks the evaluator about what each region serves.
 //! `unstopped` has the law of a resume, and `reviews` that of a review.
 //!
@@ -310,23 +310,14 @@ impl Run {
                 self.values.insert(flag, value);
                 self.stops.insert(flag, Stop::WhereItExists);
             }
-            What::Look(_) => {
-                let adopted = answer.pins.iter().filter(|met| met.effect() == PinEffect::Adopted);
-                for pin in adopted.filter_map(|met| met.pin.as_ref()).filter(|pin| !pin.gives.is_empty()) {
-                    self.stops.retain(|flag, _| flags::id(self.format, flag.name) != pin.id);
-                }
-            }
             What::Resume(flag) if stage.is_some() && self.must_wait(flag, &answer) => {
                 self.count("resumes that wait");
                 self.stops.insert(flag, Stop::Leaving);
             }
-            What::Resume(flag) | What::Enable(flag) | What::Delete(flag) if is_staged => {
+            What::Resume(flag) | What::Delete(flag) if is_staged => {
                 self.stops.entry(flag).and_modify(|stop| *stop = Stop::Leaving);
             }
-            What::Resume(flag)
-            | What::Enable(flag)
-            | What::Delete(flag)
-            | What::Publish { over: Some(flag), .. } => {
+            What::Resume(flag) | What::Delete(flag) => {
                 self.stops.remove(&flag);
             }
             _ => {}
@@ -361,7 +352,8 @@ impl Run {
                 What::Look(_) if answer.hold.is_some() => unstopped.change(true, |_| None),
                 What::Look(document) => unstopped.newest = sent(document),
                 What::Resume(named) if named == flag => {
-                    unstopped.is_resumed = true;
+                    // A flag without a stop may get a queued change at any time.
+                    unstopped.is_resumed = self.stops.contains_key(flag);
                     continue;
                 }
                 What::Stop(named, _) if named == flag => {}
@@ -389,9 +381,8 @@ impl Run {
                 What::Disable(named) if named == flag => {
                     unstopped.change(is_now, |form| flags::disabled(self.format, form.clone()?));
                 }
-                What::Enable(named) | What::Delete(named) if named == flag => {
-                    unstopped.change(is_now, |_| None)
-                }
+                What::Enable(named) if named == flag => unstopped.change(is_now, |_| None),
+                What::Delete(named) if named == flag => unstopped.delete(is_now),
                 _ => continue,
             }
             unstopped.is_resumed = false;

@@ -37,6 +37,12 @@ impl Unstopped {
         }
     }
 
+    /// A rollback brings a flag that was deleted during a stop back with the value of that stop.
+    pub(super) fn delete(&mut self, is_now: bool) {
+        self.change(is_now, |_| None);
+        self.history.clear();
+    }
+
     /// Whether a region that lacks the rollout would get older rules. `None` if the model cannot tell.
     pub(super) fn has_two_forms(&self) -> Option<bool> {
         if self.is_lost {
@@ -55,7 +61,7 @@ impl Unstopped {
         }
     }
 
-    /// Takes a flag without a stop as it is served. A rollback to a version of the ended stop brings the stopped form.
+    /// Takes a flag without a stop as it is served. The leader only guesses its switch in the versions of the ended stop.
     pub(super) fn follow(&mut self, newest: (u64, Form), settled: Option<(u64, Form)>) {
         for version in self.stopped_versions.drain(..) {
             self.history.remove(&version);

@@ -3,14 +3,14 @@
 use std::sync::Arc;
 
 use meridian_flags::objects::Index;
-use meridian_flags::stops::without_record;
-use meridian_model::published::Published;
+use meridian_flags::pins::Hidden;
 use meridian_model::{Document, EnvironmentRef, Release, Version};
 use meridian_proto::admin::{
     GetObjectsRequest, GetObjectsResponse, ListObjectsRequest, ListObjectsResponse, ListReferencesRequest,
     ListReferencesResponse, Object,
 };
 use meridian_serve::grpc::lookup;
+use meridian_serve::objects::QuestionError;
 use meridian_serve::objects::answers::Question;
 use tonic::{Code, Status};
 
@@ -35,17 +35,44 @@ pub(super) async fn get_objects(
     let at = lookup::environment_name(&request.project, &request.environment)?;
     let (release, mut answer) = ask(caller, &at, request.version, request).await?;
     mark_elsewhere(caller, &at, &release, &mut answer.objects).await?;
-    // Operators edit this text. With the stop's values in it, a correction to those values would look like no change.
-    let directory = &caller.view()?.directory;
-    for (_, pin) in directory.pins(&at) {
-        if matches!(pin.published_at(release.version), Some(Published::On | Published::Off))
-            && let Some(object) = answer.objects.iter_mut().find(|object| *object.id == *pin.id)
-        {
-            let text = without_record(&pin.id, &String::from_utf8_lossy(&object.text)).into_owned();
+    show_authored(caller, &at, &release, &mut answer.objects).await?;
+    Ok(GetObjectsResponse { release: Some(wire::release(&release)), ..answer })
+}
+
+/// Gives the objects their authored texts, because operators edit those. The other fields tell what is served.
+pub(super) async fn show_authored(
+    caller: &Caller,
+    at: &EnvironmentRef,
+    release: &Release,
+    objects: &mut [Object],
+) -> Result<(), Status> {
+    let Some(authored) = authored(caller, at, release).await? else { return Ok(()) };
+    let ids: Vec<_> = objects.iter().map(|object| object.id.clone()).collect();
+    let read = move || ids.iter().map(|id| Some(authored.text(authored.get(id)?))).collect::<Vec<_>>();
+    for (object, text) in objects.iter_mut().zip(caller.access().objects.work(read).await?) {
+        if let Some(text) = text.filter(|_| !object.text.is_empty()) {
             object.text = text.into();
         }
     }
-    Ok(GetObjectsResponse { release: Some(wire::release(&release)), ..answer })
+    Ok(())
+}
+
+/// The document of a release without the stops that are in force. `None` if the environment has none.
+pub(super) async fn authored(
+    caller: &Caller,
+    at: &EnvironmentRef,
+    release: &Release,
+) -> Result<Option<Arc<Index>>, Status> {
+    let pins: Vec<_> = caller.view()?.directory.pins(at).map(|(number, pin)| (number, pin.clone())).collect();
+    if pins.iter().all(|(_, pin)| pin.stop.is_none()) {
+        return Ok(None);
+    }
+    let served = index(caller, release).await?;
+    let (cache, version, digest) = (caller.access().objects.clone(), release.version, release.digest);
+    let lift = move || {
+        cache.authored(digest, &served, Hidden::in_release(&served, version, &pins, &Default::default()))
+    };
+    Ok(Some(caller.access().objects.work(lift).await?.map_err(QuestionError::from)?))
 }
 
 pub(super) async fn list_references(

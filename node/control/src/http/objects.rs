@@ -170,7 +170,8 @@ async fn evaluate(call: Call) -> Result<Response, Status> {
 
 /// As an item of `meridian flag history`, with the part of the message that the operator wrote.
 pub(super) fn history_entry(entry: HistoryEntry) -> Value {
-    let is_of_objects = entry.origin() == Origin::Objects;
+    let is_of_objects = entry.origin() == Origin::Objects
+        || entry.origin() == Origin::Rollback && entry.release.as_ref().is_some_and(|it| it.rollback_of == 0);
     let entry = views::Entry::from(entry);
     let message = entry.release.message.as_str();
     let mut json = json!(entry);

@@ -85,10 +85,15 @@ fn conflict(conflict: Conflict, text: String) -> Status {
             reason::ROLLOUT_RUNNING
         }
         Conflict::NeedsApproval { .. } => reason::APPROVAL_NEEDED,
-        Conflict::AheadOfQueue { .. } | Conflict::StoppedMeanwhile { .. } => reason::OBJECT_CONFLICT,
+        Conflict::AheadOfQueue { .. }
+        | Conflict::StoppedMeanwhile { .. }
+        | Conflict::Stopped { .. }
+        | Conflict::FinalChange { .. } => reason::OBJECT_CONFLICT,
         Conflict::TakenBack { .. } => reason::REVERTED_BEFORE,
-        Conflict::JustTakenBack { .. } | Conflict::StopIsNewer { .. } => reason::ROLLOUT_MOVED,
-        Conflict::NoEarlierDocument(_) => reason::NO_EARLIER_VERSION,
+        Conflict::JustTakenBack { .. } | Conflict::StopIsNewer { .. } | Conflict::FlagRolledBack { .. } => {
+            reason::ROLLOUT_MOVED
+        }
+        Conflict::NoEarlierDocument(_) | Conflict::NoLastChange(_) => reason::NO_EARLIER_VERSION,
         Conflict::NoRollout(_) => reason::NO_ROLLOUT,
         Conflict::SchemaOff => reason::UPGRADE_NEEDED,
         Conflict::NoPayloads | Conflict::TooManyStops(_) | Conflict::TooManyFlags => reason::TOO_MANY_OBJECTS,

@@ -6,7 +6,8 @@
 use std::sync::Arc;
 
 use meridian_flags::mitigation::{Compass, Direction, is_safe_when_off, is_safer};
-use meridian_flags::objects::{Index, changed_ids};
+use meridian_flags::objects::{Id, Index, changed_ids};
+use meridian_flags::pins::Forms;
 use meridian_model::credential::ApprovalRight;
 use meridian_model::facts::Cleared;
 use meridian_model::queue::ObjectChange;
@@ -28,7 +29,7 @@ pub(super) async fn clear(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Res
     if !attempt.directory.needs_approvals(at) || attempt.write.options.mode == Mode::Plan {
         return Ok(());
     }
-    let clearance = Box::pin(judge(attempt, mutation)).await?;
+    let clearance = Box::pin(judge(attempt, mutation, prepared.receipt.undone_ms)).await?;
     let clearance =
         clearance.ok_or_else(|| Conflict::NeedsApproval { at: at.clone(), kind: attempt.write.kind() })?;
     if let Some(facts) = &mut prepared.facts {
@@ -52,7 +53,11 @@ pub(super) fn exemption(attempt: &Attempt<'_>) -> Option<Clearance> {
     }
 }
 
-async fn judge(attempt: &Attempt<'_>, mutation: &Mutation) -> Result<Option<Clearance>, WriteError> {
+async fn judge(
+    attempt: &Attempt<'_>,
+    mutation: &Mutation,
+    undone_ms: Option<u64>,
+) -> Result<Option<Clearance>, WriteError> {
     let kind = attempt.write.kind();
     Ok(match mutation {
         _ if attempt.write.options.is_approved || !attempt.queued.is_empty() => Some(Clearance::Approved),
@@ -64,16 +69,21 @@ async fn judge(attempt: &Attempt<'_>, mutation: &Mutation) -> Result<Option<Clea
             Some(Clearance::Safer)
         }
         Mutation::Publish { document, pace, .. } => {
-            let mut served = attempt.documents.served_indexes(attempt.directory).await?;
+            let mut current = attempt.pins().current_forms().await?;
+            let newest = current.last().cloned();
             let settled = if let LogPace::Switch(settled) = pace { Some(&**settled) } else { None };
             // Disabling a flag that is stopped in one of the documents moves nobody there.
             let disables = matches!(&attempt.write.what, What::Objects { changes, .. } if changes.iter().all(|it| it.change == ObjectChange::Switch(false)));
             let holds = if disables { is_safe_to_disable } else { is_safer };
             let mut is_safe = true;
             for new in [document].into_iter().chain(settled) {
-                is_safe &= compare(attempt, served.pop(), new, holds).await?;
+                is_safe &= compare(attempt, current.pop(), new, holds).await?;
             }
-            is_safe.then_some(Clearance::Safer)
+            if is_safe {
+                Some(Clearance::Safer)
+            } else {
+                judge_undoing(attempt, newest, document, undone_ms).await?
+            }
         }
         Mutation::Rollback { to_version, kept, .. } => {
             judge_rollback(attempt, *to_version, kept.as_ref()).await?
@@ -92,34 +102,55 @@ async fn judge_rollback(
         Some(kept) => kept.clone(),
         None => documents.stored(&*directory.find_release(&write.at, to)?).await?,
     };
-    let newest = documents.served_indexes(directory).await?.pop();
+    let newest = attempt.pins().current_forms().await?.pop();
     if compare(attempt, newest.clone(), &new, is_safer).await? {
         return Ok(Some(Clearance::Safer));
     }
     let oldest = directory.releases(&write.at, to.saturating_add(1)..Version::MAX).next();
-    let is_recent = oldest.is_some_and(|oldest| attempt.now_ms.saturating_sub(oldest.time_ms) < DAY_MS);
-    let undoes_no_mitigation = |newest: &Index, then: &Index| {
-        let compass = Compass::new(&[]);
-        changed_ids(then, newest)
-            .iter()
-            .all(|it| compass.direction(then, newest, &it.id) != Direction::Mitigation)
-    };
     let is_plain = matches!(write.what, What::Rollback(To::Previous));
-    let is_allowed = is_plain && is_recent && compare(attempt, newest, &new, undoes_no_mitigation).await?;
+    judge_undoing(attempt, newest, &new, oldest.filter(|_| is_plain).map(|oldest| oldest.time_ms)).await
+}
+
+/// A rollback that names no version may undo a change of the last day. `undone_ms` is the time of that change.
+async fn judge_undoing(
+    attempt: &Attempt<'_>,
+    newest: Option<Forms>,
+    new: &Document,
+    undone_ms: Option<u64>,
+) -> Result<Option<Clearance>, WriteError> {
+    let undoes_no_mitigation = |newest: &Index, then: &Index| {
+        changed_ids(then, newest).iter().all(|it| !is_mitigation(then, newest, &it.id))
+    };
+    let is_allowed = undone_ms.is_some_and(|time_ms| is_recent(attempt, time_ms))
+        && compare(attempt, newest, new, undoes_no_mitigation).await?;
     Ok(is_allowed.then_some(Clearance::RecentRollback))
+}
+
+pub(super) fn is_recent(attempt: &Attempt<'_>, time_ms: u64) -> bool {
+    attempt.now_ms.saturating_sub(time_ms) < DAY_MS
+}
+
+pub(super) fn is_mitigation(old: &Index, new: &Index, id: &Id) -> bool {
+    Compass::new(&[]).direction(old, new, id) == Direction::Mitigation
 }
 
 fn is_safe_to_disable(old: &Index, new: &Index) -> bool {
     changed_ids(old, new).iter().all(|it| is_safe_when_off(old, &it.id)) || is_safer(old, new)
 }
 
-/// False if a document has no index.
+/// Compares what is served, and what a later resume would serve. False if a document has no index.
 async fn compare(
     attempt: &Attempt<'_>,
-    old: Option<Arc<Index>>,
+    old: Option<Forms>,
     new: &Document,
     holds: fn(&Index, &Index) -> bool,
 ) -> Result<bool, WriteError> {
-    let (Some(old), Ok(new)) = (old, attempt.documents.index(new).await?) else { return Ok(false) };
-    attempt.documents.run(move || Ok(holds(&old, &new))).await
+    let (Some(old), Ok(served)) = (old, attempt.documents.index(new).await?) else { return Ok(false) };
+    let authored = attempt.documents.authored(new).filter(|_| !Arc::ptr_eq(&old.authored, &old.served));
+    let compare = move || {
+        let holds_below =
+            |new: Arc<Index>| changed_ids(&old.authored, &new).is_empty() || holds(&old.authored, &new);
+        Ok(holds(&old.served, &served) && authored.is_none_or(holds_below))
+    };
+    attempt.documents.run(compare).await
 }

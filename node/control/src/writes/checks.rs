@@ -6,6 +6,7 @@ use meridian_flags::formats::change::{self, Content};
 use meridian_flags::stops::removed_safe_values;
 use meridian_model::queue::plan::{DAY_MS, HOUR_MS};
 use meridian_model::{Document, EnvironmentRef, Release, Version};
+use meridian_serve::objects;
 
 use super::attempt::Attempt;
 use super::targets::Keys;
@@ -64,7 +65,18 @@ pub(super) async fn check(
     documents.check_leader_for_commit()?;
     let own_rules = rules.clone();
     // Boxed, so that it does not enlarge the future of a publish.
-    let compared = Box::pin(documents.compare(old, new.document, move |old, new| own_rules.check(old, new)));
+    let compared = Box::pin(async {
+        let Some(new) = documents.authored(new.document) else {
+            return documents.compare(old, new.document, move |old, new| own_rules.check(old, new)).await;
+        };
+        match attempt.pins().forms(old).await {
+            Err(WriteError::Index(objects::Error::TooMany(cause))) => Ok(Err(cause)),
+            old => {
+                let old = old?.authored;
+                documents.run(move || Ok(Ok(own_rules.check(&old, &new)))).await
+            }
+        }
+    });
     match compared.await? {
         Ok(Checked { findings: mut found, removed }) => {
             // A payload's growth says nothing new then.

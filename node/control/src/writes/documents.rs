@@ -34,13 +34,22 @@ pub(super) struct Documents<'a> {
     write: &'a Write,
     /// The indexes that the write has used, so that it makes none twice.
     indexes: Mutex<Vec<((Format, Digest), Indexed)>>,
+    /// The authored forms of the documents that the write has made.
+    authored: Mutex<Vec<(Digest, Arc<Index>)>>,
     /// The plain bytes of the document that the write has brought, so that nothing decompresses and hashes it again.
     sent: OnceLock<(Digest, Bytes)>,
 }
 
 impl<'a> Documents<'a> {
     pub(super) fn new(shared: &'a Shared, sender: &'a Sender, write: &'a Write) -> Self {
-        Self { shared, sender, write, indexes: Mutex::default(), sent: OnceLock::new() }
+        Self {
+            shared,
+            sender,
+            write,
+            indexes: Mutex::default(),
+            authored: Mutex::default(),
+            sent: OnceLock::new(),
+        }
     }
 
     /// Runs blocking work in the lane of this write.
@@ -74,6 +83,15 @@ impl<'a> Documents<'a> {
 
     pub(super) fn add_index(&self, document: &Document, index: Arc<Index>) {
         self.indexes.lock().push(((document.format, document.digest), Ok(index)));
+    }
+
+    pub(super) fn add_authored(&self, document: &Document, authored: Arc<Index>) {
+        self.authored.lock().push((document.digest, authored));
+    }
+
+    /// The authored form of a document that the write has made. `None` if it has met no pin, and so has only one form.
+    pub(super) fn authored(&self, document: &Document) -> Option<Arc<Index>> {
+        self.authored.lock().iter().rfind(|(digest, _)| *digest == document.digest).map(|(_, it)| it.clone())
     }
 
     pub(super) fn has_indexed(&self, document: &Document) -> bool {

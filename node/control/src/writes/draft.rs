@@ -6,11 +6,10 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use meridian_flags::description::{Values, describe};
-use meridian_flags::edits::{self, Change};
+use meridian_flags::edits;
 use meridian_flags::findings::Finding;
-use meridian_flags::formats::Options;
-use meridian_flags::objects::{Id, Index, ObjectError, edit_between};
-use meridian_flags::pins::{Layer, Layered};
+use meridian_flags::objects::{Id, Index, differs_in_value, edit_between};
+use meridian_flags::pins::{self, Forms};
 use meridian_model::published::Published;
 use meridian_model::{Document, Shown};
 use meridian_proto::admin::{Changed, Reached};
@@ -35,28 +34,53 @@ const MAX_WHOLE_BYTES: usize = 128 << 10;
 
 /// One document before and after a change.
 pub(crate) struct Edited {
+    /// As they are served.
     pub(crate) old: Arc<Index>,
     pub(crate) new: Arc<Index>,
-    /// How the change leaves each stopped flag.
+    pub(crate) old_authored: Arc<Index>,
+    pub(crate) new_authored: Arc<Index>,
+    /// How the authors now have each stopped flag that the change concerns.
     pub(crate) published: BTreeMap<Id, Published>,
     pub(crate) document: Document,
     warnings: Vec<Finding>,
 }
 
 impl Edited {
-    pub(crate) fn new(
-        layer: &Layer<'_>,
-        changes: &[(Id, Change)],
-        options: Options<'_>,
-    ) -> Result<Self, ObjectError> {
-        let Layered { new, warnings, published } = layer.edit(changes, options)?;
-        let document = Document::seal(new.format(), new.document().clone());
-        Ok(Self { old: layer.served.clone(), new, published, document, warnings })
+    pub(crate) fn new(old: &Forms, pins::Changed { new, warnings, published }: pins::Changed) -> Self {
+        Self {
+            document: Document::seal(new.served.format(), new.served.document().clone()),
+            old: old.served.clone(),
+            new: new.served,
+            old_authored: old.authored.clone(),
+            new_authored: new.authored,
+            published,
+            warnings,
+        }
+    }
+
+    /// The two documents in which an object differs. A stop may hide the whole change, which then counts all the same.
+    pub(crate) fn sides(&self, id: &str) -> Option<(&Index, &Index)> {
+        if self.old.differs(&self.new, id) {
+            Some((&self.old, &self.new))
+        } else if differs_in_value(&self.old_authored, &self.new_authored, id) {
+            Some((&self.old_authored, &self.new_authored))
+        } else {
+            None
+        }
     }
 
     /// A change that the log has already, with the `document` that it made.
     pub(crate) fn committed(old: Arc<Index>, new: Arc<Index>, document: Document) -> Self {
-        Self { old, new, published: BTreeMap::new(), document, warnings: Vec::new() }
+        let (old_authored, new_authored) = (old.clone(), new.clone());
+        Self {
+            old,
+            new,
+            old_authored,
+            new_authored,
+            published: BTreeMap::new(),
+            document,
+            warnings: Vec::new(),
+        }
     }
 }
 
@@ -81,11 +105,10 @@ impl Draft {
         let deadline = Instant::now() + DIFF_TIMEOUT;
         for (position, id) in ids.iter().enumerate() {
             let mut documents = [&newest].into_iter().chain(&settled);
-            let Some(Edited { old, new, .. }) = documents.find(|edited| edited.old.differs(&edited.new, id))
-            else {
+            let Some((edited, (old, new))) = documents.find_map(|it| Some((it, it.sides(id)?))) else {
                 continue;
             };
-            changed.push(Changed { id: id.to_string(), effect: edits::effect(old, new, id) });
+            changed.push(Changed { id: id.to_string(), effect: edits::effect(&edited.old, &edited.new, id) });
             positions.push(position);
             let has_time = diff.is_empty() || Instant::now() < deadline;
             match (left_out == 0 && has_time).then(|| unified(old, new, id, deadline)) {
@@ -118,7 +141,7 @@ impl Draft {
         let deadline = Instant::now() + WORDS_TIMEOUT;
         let explained = self.changed.iter().enumerate().map(|(position, Changed { id, .. })| {
             let mut consequence = Consequence::default();
-            let Edited { old, new, .. } = self.edited(id);
+            let Edited { old, new, new_authored, .. } = self.edited(id);
             edit_between(old, new, id).as_str().clone_into(&mut consequence.change);
             if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
                 return consequence;
@@ -145,7 +168,7 @@ impl Draft {
             consequence.dependents = dependents.iter().take(MAX_EXPLAINED).map(ToString::to_string).collect();
             if is_dry_run
                 && position < MAX_WHOLE
-                && let Some(text) = new.get(id).map(|object| new.text(object))
+                && let Some(text) = new_authored.get(id).map(|object| new_authored.text(object))
                 && text.len() <= MAX_WHOLE_BYTES
             {
                 consequence.text = text.into();

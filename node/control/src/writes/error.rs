@@ -1,12 +1,14 @@
 //! Why a write was not made, or why its outcome is unknown.
 
+use std::sync::Arc;
+
 use meridian_flags::findings::Finding;
 use meridian_flags::objects::{Id, ObjectError, REST};
 use meridian_flags::pins::PinHit;
 use meridian_flags::stop_values::Doubt;
 use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_OBJECTS, MAX_PINS, MAX_REFERENCES};
 use meridian_model::pin::{Cause, Pin, Pinned};
-use meridian_model::{EnvironmentRef, Format, Name, Refusal, RequestId, Shown, Version};
+use meridian_model::{EnvironmentRef, Format, Name, Refusal, Release, RequestId, Shown, Version};
 use meridian_proto::admin_v2::{Advice, Remedy};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
 use meridian_serve::objects;
@@ -64,6 +66,12 @@ pub(crate) enum WriteError {
     Barrier(#[from] BarrierError),
     #[error("{error}")]
     Propose { error: ProposeError, id: RequestId },
+}
+
+impl From<ObjectError> for WriteError {
+    fn from(error: ObjectError) -> Self {
+        Self::Object { error, document: String::new() }
+    }
 }
 
 /// What an operator must do before a rollout can end.
@@ -160,6 +168,33 @@ pub(crate) enum Conflict {
         as_argument(.id)
     )]
     StoppedMeanwhile { at: EnvironmentRef, id: Id },
+    /// `by` is what the operator has tried instead of a resume.
+    #[error(
+        "{at} is left as it is, because {stop}. {by} does not end a kill switch: run `meridian flag resume {at} {}`",
+        as_argument(&.stop.id)
+    )]
+    Stopped { at: EnvironmentRef, stop: Arc<Pin>, by: &'static str },
+    /// `release` has the change, and `target` is the version before it.
+    #[error(
+        "{} is left as it is, because {} has {} in version {}. To undo that anyway, run `meridian flag rollback {at} {} --to \
+         {target}`",
+        Shown(.id),
+        .release.author,
+        .kind.done(),
+        .release.version,
+        as_argument(.id)
+    )]
+    FinalChange { at: EnvironmentRef, id: Id, kind: Final, release: Arc<Release>, target: Version },
+    #[error("{} has no recent change to undo, so name a version", Shown(.0))]
+    NoLastChange(Id),
+    #[error(
+        "{at} is left as it is, because {} has rolled flags back in version {}, and a rollback would serve their earlier values \
+         again. To undo the change of another flag, run `meridian flag rollback {at} FLAG`. To go back anyway, run `meridian \
+         rollback {at} --to {target}`",
+        .release.author,
+        .release.version
+    )]
+    FlagRolledBack { at: EnvironmentRef, release: Arc<Release>, target: Version },
     /// `doubts` is never empty. `others` are the other flags of the request, and `ways` the commands that work.
     #[error(
         "nothing is stopped, because {}{} cannot be stopped without a value: {}",
@@ -188,7 +223,7 @@ pub(crate) enum Conflict {
     )]
     TooManyFlags,
     #[error(
-        "{at} is left as it is, because the file was saved while {} was stopped, and would turn that stop into the flag's \
+        "{at} is left as it is, because the text was saved while {} was stopped, and would turn that stop into the flag's \
          definition: replace the flag with what `meridian flag get {at} {}` prints",
         Shown(.id),
         as_argument(.id)
@@ -208,6 +243,24 @@ pub(crate) enum Conflict {
     Locked(EnvironmentRef),
     #[error("the source for {at} {problem}")]
     UnusableSource { at: EnvironmentRef, problem: String },
+}
+
+/// A change that `flag rollback` undoes only if the operator names a version.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Final {
+    Rollback,
+    Creation,
+    QueuedEnd,
+}
+
+impl Final {
+    fn done(self) -> &'static str {
+        match self {
+            Self::Rollback => "already rolled it back",
+            Self::Creation => "created it",
+            Self::QueuedEnd => "turned it off as planned",
+        }
+    }
 }
 
 /// Why the newest version may lack what a mirror's source has of a stopped flag.

@@ -83,7 +83,7 @@ pub(super) async fn warn_of_faults(access: &Access, sender: &Sender, write: &Wri
 
 /// Refuses a value from `flag create` or from a form of the page that would turn the feature off for browsers. Blocks.
 pub(super) fn refuse_unreadable_values(edited: &Edited, changes: &[(Id, Change)]) -> Result<(), ObjectError> {
-    let Edited { old, new, .. } = edited;
+    let Edited { old_authored: old, new_authored: new, .. } = edited;
     let is_form =
         |change: &Change| matches!(change, Change::Reword(Rewording { content: Content::Rules(_), .. }));
     let forms = changes.iter().filter(|(_, change)| is_form(change));

@@ -1,6 +1,7 @@
 //! Prepares a change of objects. The leader makes the next document from the newest one, and proposes an ordinary
 //! publish that expects that version.
 
+mod conflicts;
 mod counterparts;
 mod derive;
 pub(super) mod message;
@@ -84,6 +85,7 @@ pub(super) async fn prepare_with_lost(
         lost,
     };
     let derived = derive(attempt, changes, format, bases).await?;
+    resumes::refuse_enabling(attempt, &derived)?;
     resumes::refuse_ahead_of_mirror(attempt, &derived)?;
     let draft = &derived.draft;
     if is_queued {
@@ -106,9 +108,17 @@ pub(super) async fn prepare_with_lost(
     }
     let bounds = bounds(attempt.write, directory);
     draft.documents().try_for_each(|edited| bounds.check_edit(edited, only_switches))?;
-    // No check stands in the way of a kill switch.
+    for edited in draft.documents() {
+        attempt.documents.add_index(&edited.document, edited.new.clone());
+        attempt.documents.add_authored(&edited.document, edited.new_authored.clone());
+    }
+    // No check stands in the way of a kill switch or a rollback.
     let checked = async || {
-        if only_switches { Ok(Vec::new()) } else { check_draft(attempt, bases, draft).await }
+        if only_switches || kind == Kind::Rollback {
+            Ok(Vec::new())
+        } else {
+            check_draft(attempt, bases, draft).await
+        }
     };
     // Switching on counts only with `now`, because a job that runs again must not bring a reverted flag back.
     let is_kill_switch = only_switches
@@ -208,7 +218,6 @@ async fn check_draft(
     }
     let mut all = if bases.newest.is_none() { check_first(attempt, &draft.warnings) } else { Vec::new() };
     for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
-        attempt.documents.add_index(&edited.document, edited.new.clone());
         let is_filled = edited.new.objects().iter().any(|object| object.of_type.is_evaluated());
         let content = if is_filled { Content::Filled } else { Content::Empty };
         let candidate = Candidate {

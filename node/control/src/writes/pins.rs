@@ -10,14 +10,15 @@ use std::collections::BTreeMap;
 
 use meridian_flags::findings::Finding;
 use meridian_flags::objects::Id;
-use meridian_flags::pins::{self, Effect, Maker, Ruling, WholeWrite, Writer, judge};
+use meridian_flags::pins::{self, Effect, Forms, Hidden, Maker, Ruling, WholeWrite, Writer, judge};
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
-use meridian_model::pin::{Cause, Numbered, Pin};
+use meridian_model::pin::{Cause, Numbered, Pin, names};
 use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::state::Directory;
-use meridian_model::{Document, EnvironmentRef, Version};
+use meridian_model::{Document, EnvironmentRef, Release, Version};
 use meridian_replication::failpoint::planted;
 
+use super::authored::if_indexed;
 use super::documents::Documents;
 use super::{Author, Conflict, Kind, Mode, Pace, Receipt, Sender, WhenBusy, Write, WriteError, mirror};
 pub(super) use warnings::warn_as_recorded;
@@ -82,6 +83,24 @@ impl Pins<'_> {
         Err(Conflict::OffAtSource { at, ids: ids.to_vec(), has_pin }.into())
     }
 
+    /// Refuses an `--over` that could only mean a stop, because the operator expects the flag to be served again.
+    pub(super) fn refuse_over_stop(&self) -> Result<(), Conflict> {
+        let at = &self.write.at;
+        for word in &self.write.options.over {
+            let mut named = self.directory.listed_pins(at).filter(|pin| names(word, &pin.id)).peekable();
+            if let Some(first) = named.peek().copied()
+                && named.all(|pin| pin.stop.is_some())
+            {
+                return Err(Conflict::Stopped {
+                    at: at.clone(),
+                    stop: first.clone(),
+                    by: "The option --over",
+                });
+            }
+        }
+        Ok(())
+    }
+
     /// Holds a published document against pins. It costs nothing if there are none, and the environment has no source.
     pub(super) async fn check_publish(
         &self,
@@ -95,7 +114,7 @@ impl Pins<'_> {
         if has_pins || has_source || origin.is_source() {
             let writer = self.writer(origin);
             let makes = writer.is_beside_source().then_some(Cause::ByHand);
-            Box::pin(self.check_document(writer.clone(), makes, document, 0, pin_check)).await?;
+            Box::pin(self.check_document(writer.clone(), makes, document, None, pin_check)).await?;
             if document.format.is_opaque() {
                 Box::pin(self.check_text(&writer, document, &mut pin_check.ruling)).await?;
             }
@@ -103,45 +122,58 @@ impl Pins<'_> {
         Ok(())
     }
 
-    /// `makes` is the cause of the pins that the write makes, if it makes any. `restores` is the version that has the
-    /// document, or 0 for a new one.
+    /// `makes` is the cause of the pins that the write makes, if it makes any. `restores` is the release that has the
+    /// document, unless that is new.
     pub(super) async fn check_document(
         &self,
         writer: Writer,
         makes: Option<Cause>,
         document: &Document,
-        restores: Version,
+        restores: Option<&Release>,
         pin_check: &mut PinCheck,
     ) -> Result<(), WriteError> {
         self.documents.check_leader_for_commit()?;
-        let served = match self.documents.served_indexes(self.directory).await {
+        let current = match self.current_forms().await {
             Err(WriteError::Read(_) | WriteError::Index(_)) => Vec::new(),
-            served => served?,
+            current => current?,
         };
-        let sent = self.documents.index(document).await?.ok();
+        let sent = match restores {
+            Some(release) => if_indexed(self.restored_forms(release).await)?,
+            None => self.documents.index(document).await?.ok().map(Forms::plain),
+        };
+        // A mirror of another cluster copies that cluster's stops.
+        let may_be_saved = restores.is_none() && writer.origin != Origin::Mirror;
         let head = self.directory.head(&self.write.at);
         let mut pins = self.all();
-        if planted("stops-skip-source") && writer.origin == Origin::Apply {
-            pins.retain(|(_, pin)| pin.stop.is_none());
-        }
         // A mirror's document follows the running rollout, so a stop that ends with that rollout does not bind it.
         if writer.origin == Origin::Mirror {
             pins.retain(|(_, pin)| pin.stop.is_none() || pin.ends_with.is_none());
         }
         pin_check.is_unchecked = match sent {
-            Some(_) => served.is_empty() && makes.is_some() && head > 0,
+            Some(_) => current.is_empty() && makes.is_some() && head > 0,
             None => makes.is_some(),
         };
         let maker = self.maker(writer.origin);
 
         let judged = self.documents.run(move || {
-            let write = WholeWrite { served: &served, sent: sent.clone(), restores, makes, maker: &maker };
+            let sent = match sent {
+                Some(Forms { served, .. }) if may_be_saved => {
+                    let saved = Hidden::in_saved(&served, pins.iter().map(|(_, pin)| &pin.id), &pins);
+                    Some(Forms::new(served, &saved)?)
+                }
+                sent => sent,
+            };
+            let write = WholeWrite { current: &current, sent: sent.clone(), makes, maker: &maker };
             let ruling = judge(&writer, &pins, pins::Write::Document(write));
             let sealed = ruling.kept.as_ref().map(|it| Document::seal(it.format(), it.document().clone()));
-            let held_moves = sent.map(|sent| warnings::held_moves(&ruling, &sent)).unwrap_or_default();
+            let held_moves =
+                sent.map(|sent| warnings::held_moves(&ruling, &sent.authored)).unwrap_or_default();
             Ok((ruling, sealed, held_moves))
         });
         (pin_check.ruling, pin_check.kept, pin_check.held_moves) = judged.await?;
+        if let Some(authored) = pin_check.ruling.authored.take() {
+            self.documents.add_authored(pin_check.kept.as_ref().unwrap_or(document), authored);
+        }
         if let Some(changed) = &pin_check.ruling.changed {
             pin_check.facts.changed = Some(ChangedIds::new(head, changed));
         }

@@ -21,6 +21,7 @@ use super::attempt::{Attempt, Prepared};
 use super::changes::record_changes;
 use super::documents::Documents;
 use super::faults::{Written, warn_of_faults};
+use super::flag_rollback::prepare_flag_rollback;
 use super::line::Turn;
 use super::lists::prepare_list;
 use super::log::Log;
@@ -242,8 +243,12 @@ impl<'a> Job<'a> {
             return Err(Conflict::Locked(self.write.at.clone()).into());
         }
         let attempt = &self.on(view);
+        attempt.pins().refuse_over_stop()?;
         let mut prepared = match what {
             Validated::Document(valid) => prepare_publish(attempt, valid).await,
+            Validated::Objects { changes, .. } if kind == Kind::Rollback => {
+                Box::pin(prepare_flag_rollback(attempt, changes)).await
+            }
             Validated::Objects { changes, format } => {
                 Box::pin(prepare_objects(attempt, changes, *format)).await
             }

@@ -206,7 +206,10 @@ async fn must_not_have_ended_stop(attempt: &Attempt<'_>, document: &Document) ->
     let (Ok(newest), Ok(sent)) = (documents.index_of(newest).await?, documents.index(document).await?) else {
         return Ok(());
     };
-    match documents.run(move || Ok(with_ended_stop(&newest, &sent).cloned())).await? {
+    let pins = attempt.pins().all();
+    let find =
+        move || Ok(with_ended_stop(&newest, &sent, sent.objects().iter().map(|it| &it.id), &pins).cloned());
+    match documents.run(find).await? {
         Some(id) => Err(Conflict::EndedStop { at: write.at.clone(), id }.into()),
         None => Ok(()),
     }

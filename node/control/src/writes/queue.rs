@@ -179,7 +179,8 @@ pub(super) fn overtake(
     };
     let is_in_the_way = |object: &&QueuedObject| {
         matches!(intents.get(&object.id), Some(Intent::Off | Intent::Stop))
-            && (object.change.intent().lifts() || stop_of(&repeated, &object.id).is_none())
+            && (matches!(object.change.intent(), Intent::Resume | Intent::On)
+                || stop_of(&repeated, &object.id).is_none())
     };
     let mut drops = Vec::new();
     for (number, change) in

@@ -51,6 +51,8 @@ pub(crate) struct Receipt {
     pub(crate) entry: Option<(u64, Arc<QueuedChange>)>,
     /// The ids of the schemas that the write changes.
     pub(crate) changed_schemas: Vec<String>,
+    /// For a `flag rollback` without a version, the time of the oldest change that it undoes.
+    pub(super) undone_ms: Option<u64>,
     /// What the last step reviews. `None` for a kill switch, whose receipt waits for no review.
     pub(super) written: Option<Box<Written>>,
 }
@@ -125,6 +127,7 @@ impl Receipt {
             ignored: None,
             entry: None,
             changed_schemas: Vec::new(),
+            undone_ms: None,
             written: None,
         }
     }

@@ -8,8 +8,8 @@ use meridian_flags::formats::change::Accepted;
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::{Origin, SchemaChange};
 use meridian_model::id_list::{IdHashes, IdListName};
-use meridian_model::queue::ObjectChange;
 use meridian_model::queue::plan::{Ramp, Step};
+use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::rollout::{self, Overrides, Signal};
 use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
 use meridian_serve::auth::{Addresses, Operator};
@@ -23,6 +23,9 @@ pub(crate) const MAX_OBJECT_CHANGES: usize = 10_000;
 
 /// Each version that objects are taken from holds an index in memory.
 const MAX_OLD_VERSIONS: usize = 4;
+
+/// The history is searched for each of them.
+const MAX_UNDONE_FLAGS: usize = 100;
 
 /// Leaves space in the message of a change of objects for what was done.
 const MAX_OBJECTS_MESSAGE_BYTES: usize = MAX_TEXT_BYTES - 128;
@@ -294,8 +297,7 @@ impl Write {
     /// Whether it names a flag in a way that ends the flag's stop.
     pub(super) fn may_end_stop(&self) -> bool {
         let What::Objects { changes, .. } = &self.what else { return false };
-        self.kind() != Kind::Stop
-            && (!self.options.over.is_empty() || changes.iter().any(|named| named.change.intent().lifts()))
+        changes.iter().any(|named| matches!(named.change.intent(), Intent::Resume | Intent::Delete))
     }
 
     /// Whether it only restores objects as they were in earlier versions.
@@ -318,6 +320,11 @@ impl Write {
         }
         if let What::Objects { changes, .. } = &self.what {
             check_objects(changes, message)?;
+            if self.kind() == Kind::Rollback && changes.len() > MAX_UNDONE_FLAGS {
+                return invalid(format!(
+                    "without a version, a rollback can name {MAX_UNDONE_FLAGS} flags at most"
+                ));
+            }
         }
         if let (What::List(_, ListChange::Ids { expect_checksum: None, .. }), Some(_)) =
             (&self.what, self.options.source)
@@ -355,11 +362,12 @@ impl Write {
         let is_objects = matches!(self.what, What::Objects { .. });
         let is_list_file = matches!(&self.what, What::List(_, change) if change.is_file());
         let is_rollback = matches!(self.what, What::Rollback(To::Previous | To::Version(_)));
+        let may_wait = is_objects && self.kind() != Kind::Rollback;
         let changes = if let What::Objects { changes, .. } = &self.what { &changes[..] } else { &[] };
         let timing = options.timing.as_ref();
         let only_enables = changes.iter().all(|named| named.change == ObjectChange::Switch(true));
         [
-            ("timing", timing.is_some() && (!is_objects || self.kind() == Kind::Stop)),
+            ("timing", timing.is_some() && (!may_wait || self.kind() == Kind::Stop)),
             (
                 "schemas",
                 !options.schemas.is_empty()
@@ -383,7 +391,7 @@ impl Write {
             ("now", options.pace == Pace::Now && !is_document && !is_objects),
             ("policy", matches!(options.pace, Pace::Named(_)) && !is_document),
             ("replace", options.when_busy == WhenBusy::Replace && !is_document),
-            ("queue", options.when_busy == WhenBusy::Queue && !is_objects),
+            ("queue", options.when_busy == WhenBusy::Queue && !may_wait),
             ("keep_pins", options.keep_pins && !is_document && !is_rollback && !is_list_file),
         ]
         .into_iter()

@@ -1,6 +1,7 @@
 //! Prepares the ways back: a rollback, the abort of a rollout, and its revert by a guard. None of them fails for a document
 //! that cannot be compared. A pin refuses an abort only if a policy-only token would end a colleague's stop.
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_flags::findings::{Severity, rule};
@@ -18,7 +19,7 @@ use super::changes::describe_document;
 use super::checks::{Candidate, check_rollback, refuse_unaccepted};
 use super::error::and_more;
 use super::pins::PinCheck;
-use super::rollback_target::{unrelated_stop, with_later_resumes};
+use super::rollback_target::{flag_rollback_after, hidden_by_stop, unrelated_stop};
 use super::size::bounds;
 use super::targets::{has_bound_keys, review_targets};
 use super::{Conflict, Effect, Mode, Receipt, To, Write, WriteError};
@@ -30,12 +31,10 @@ const REACTION_MS: u64 = 60_000;
 const MAX_SKIPPED_SWITCHES: usize = 16;
 
 /// Who has chosen the version of a rollback.
+#[derive(Clone, Copy, PartialEq, Eq)]
 enum Choice {
     Named,
-    /// `resumed` is its document without the stops that have ended since.
-    Previous {
-        resumed: Option<Document>,
-    },
+    Previous,
 }
 
 /// The plain rollback of an environment.
@@ -149,7 +148,7 @@ async fn take_back(
                 writer,
                 makes,
                 &attempt.documents.stored(settled).await?,
-                settled.version,
+                Some(settled),
                 &mut checked,
             )
             .await
@@ -178,6 +177,9 @@ async fn restore_previous(attempt: &Attempt<'_>) -> Result<Prepared, WriteError>
     let at = &attempt.write.at;
     must_not_follow_take_back(attempt, attempt.directory.find_environment(at)?.head)?;
     let Previous { prepared, undone, target } = find_previous(attempt).await?;
+    if let Some(release) = flag_rollback_after(attempt, &target) {
+        return Err(Conflict::FlagRolledBack { at: at.clone(), release, target: target.version }.into());
+    }
     match unrelated_stop(attempt, &undone, &target).await? {
         Some(stop) => {
             Err(Conflict::StopIsNewer { at: at.clone(), stop: Box::new(stop), target: target.version }.into())
@@ -194,13 +196,10 @@ async fn find_previous(attempt: &Attempt<'_>) -> Result<Previous, WriteError> {
     let mut undone = directory.release(at, directory.head(at)).ok_or_else(no_earlier)?.clone();
     let mut skipped = 0;
     loop {
-        let target =
-            directory.find_release(at, directory.earlier_than(at, undone.version).ok_or_else(no_earlier)?)?;
-        let resumed = with_later_resumes(attempt, &target).await?;
-        let is_passed = skipped > 0 || resumed.is_some();
-        let prepared = restore(attempt, target.version, Choice::Previous { resumed }).await?;
-        let skips = is_passed || prepared.receipt.pins.iter().any(|hit| hit.effect == PinEffect::Kept);
-        if prepared.mutation.is_some() || !skips || skipped == MAX_SKIPPED_SWITCHES {
+        let earlier = hidden_by_stop(attempt, &undone).or_else(|| directory.earlier_than(at, undone.version));
+        let target = directory.find_release(at, earlier.ok_or_else(no_earlier)?)?;
+        let prepared = restore(attempt, target.version, Choice::Previous).await?;
+        if prepared.mutation.is_some() || skipped == MAX_SKIPPED_SWITCHES {
             return Ok(Previous { prepared, undone, target });
         }
         undone = target;
@@ -231,24 +230,22 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         must_be_tested(attempt, &target)?;
     }
     // Undoing the last publish is the way out of a wrong format.
-    let may_change_format = matches!(choice, Choice::Previous { .. });
-    let undoes = undone_disabling(attempt, &target, &choice);
-    let resumed = if let Choice::Previous { resumed } = choice { resumed } else { None };
-    let document = match &resumed {
-        Some(resumed) => resumed.clone(),
-        None => attempt.documents.stored(&target).await?,
-    };
+    let may_change_format = choice == Choice::Previous;
+    let undoes = undone_disabling(attempt, &target, choice);
+    let document = attempt.documents.stored(&target).await?;
     let bounds = bounds(attempt.write, directory);
     bounds.check_rollback(&document)?;
     if !planted("pins-skip-rollback") {
         let writer = Writer { undoes, ..pins.writer(Origin::Rollback) };
-        pins.check_document(writer, Some(Cause::TakenBack), &document, target.version, &mut pin_check)
-            .await?;
+        pins.check_document(writer, Some(Cause::TakenBack), &document, Some(&target), &mut pin_check).await?;
     }
-    pin_check.kept = pin_check.kept.or(resumed);
     let kept = pin_check.kept.clone();
     let environment = directory.find_environment(at)?;
+    let now = BTreeMap::from_iter(pins.published_at(environment.head));
+    let switches_below_stop =
+        pin_check.ruling.published.iter().any(|(id, then)| now.get(id).is_some_and(|now| now != then));
     let served = match &kept {
+        _ if switches_below_stop => None,
         Some(_) if pin_check.is_all_kept() && !environment.is_cut() => {
             served_already_as(attempt.write, directory, environment.head)
         }
@@ -295,11 +292,11 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
 }
 
 /// The version whose disabled flags a rollback turns on again, because that edit is the change that it undoes.
-fn undone_disabling(attempt: &Attempt<'_>, target: &Release, choice: &Choice) -> Option<Version> {
+fn undone_disabling(attempt: &Attempt<'_>, target: &Release, choice: Choice) -> Option<Version> {
     let Attempt { directory, write, sender, .. } = *attempt;
     let at = &write.at;
     let undone = match choice {
-        Choice::Previous { .. } => directory.releases(at, target.version + 1..Version::MAX).next()?,
+        Choice::Previous => directory.releases(at, target.version + 1..Version::MAX).next()?,
         Choice::Named => directory.release(at, directory.head(at))?,
     };
     // A switch during a rollout is pinned with the lower of its two versions.
@@ -368,7 +365,8 @@ fn means_abort(attempt: &Attempt<'_>) -> bool {
 fn must_not_follow_take_back(attempt: &Attempt<'_>, head: Version) -> Result<(), WriteError> {
     let Write { at, options, .. } = attempt.write;
     let Some(newest) = attempt.directory.release(at, head) else { return Ok(()) };
-    let is_take_back = matches!(newest.provenance.origin, Some(Origin::Rollback | Origin::Abort));
+    let is_take_back = matches!(newest.provenance.origin, Some(Origin::Rollback | Origin::Abort))
+        && newest.rollback_of.is_some();
     let is_unseen = options.expect_version.is_none() && newest.author != attempt.sender.author.name();
     if is_take_back && is_unseen && is_recent(attempt, newest.time_ms) {
         return Err(
@@ -379,7 +377,7 @@ fn must_not_follow_take_back(attempt: &Attempt<'_>, head: Version) -> Result<(),
 }
 
 /// A rollback to a document that never left its stages would take it to all regions.
-fn must_be_tested(attempt: &Attempt<'_>, target: &Release) -> Result<(), WriteError> {
+pub(super) fn must_be_tested(attempt: &Attempt<'_>, target: &Release) -> Result<(), WriteError> {
     let Attempt { write, directory, .. } = *attempt;
     let Write { at, options, .. } = write;
     if directory.settled(at).is_some_and(|settled| settled.digest == target.digest) {

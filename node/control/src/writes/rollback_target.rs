@@ -1,65 +1,26 @@
-//! Tells which stops and resumes stand between the newest version and an earlier one, because a plain rollback undoes none.
+//! Finds what a plain rollback must know about stops and about rollbacks of single flags.
 
-use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meridian_flags::objects::{Id, Index, changed_ids};
-use meridian_flags::pins::resumed;
-use meridian_model::facts::{Action, MAX_ACTIONS};
+use meridian_model::facts::Origin;
 use meridian_model::pin::Pin;
-use meridian_model::{Document, Release, Version};
+use meridian_model::{Release, Version};
 
 use super::WriteError;
 use super::attempt::Attempt;
 
-/// The document of `target` without the stops that have been resumed since. `None` if it has no such stop.
-pub(super) async fn with_later_resumes(
-    attempt: &Attempt<'_>,
-    target: &Release,
-) -> Result<Option<Document>, WriteError> {
-    let Attempt { directory, documents, write, .. } = *attempt;
-    let at = &write.at;
-    let mut before = BTreeMap::new();
-    let mut after = BTreeMap::new();
-    for release in directory.releases(at, 0..Version::MAX) {
-        for (id, action) in actions(release) {
-            if release.version <= target.version {
-                before.insert(id, action);
-            } else {
-                after.entry(id).or_insert(action);
-            }
-        }
-    }
-    let pins = attempt.pins().stops();
-    after.retain(|id, first| {
-        // The history may have dropped the release of the stop.
-        let was_stopped = before.get(id) == Some(&Action::Stop) || *first == Action::Resume;
-        was_stopped && pins.iter().all(|pin| pin.id != *id)
-    });
-    if after.is_empty() {
-        return Ok(None);
-    }
-    let newest = directory.find_release(at, directory.head(at))?;
-    let (Ok(old), Ok(newest)) = (documents.index_of(target).await?, documents.index_of(&newest).await?)
-    else {
-        return Ok(None);
-    };
-    let ids: Vec<_> = after.into_keys().collect();
-    let lift = move || {
-        let lifted = resumed(&old, &ids, &newest).ok().filter(|lifted| lifted.document() != old.document());
-        Ok(lifted.map(|lifted| Document::seal(lifted.format(), lifted.document().clone())))
-    };
-    documents.run(lift).await
+/// The version before an edit that has changed only the authored document, and so has the same digest.
+pub(super) fn hidden_by_stop(attempt: &Attempt<'_>, release: &Release) -> Option<Version> {
+    let before = attempt.directory.replaced_by(&attempt.write.at, release)?;
+    let is_edit = matches!(release.provenance.origin, Some(Origin::Objects | Origin::Queue));
+    (is_edit && before.digest == release.digest).then_some(before.version)
 }
 
-/// A release records only its first stops or resumes. Its other changes are of the same kind.
-fn actions(Release { provenance, .. }: &Release) -> impl Iterator<Item = (Id, Action)> {
-    let last = provenance.actions.get(MAX_ACTIONS - 1).map(|(_, action)| *action);
-    let changed = provenance.changed.iter().flat_map(|changed| &changed.first);
-    provenance
-        .actions
-        .iter()
-        .cloned()
-        .chain(changed.filter_map(move |changed| Some((changed.id.clone(), last?))))
+/// The newest `flag rollback` that going back to `target` would undo.
+pub(super) fn flag_rollback_after(attempt: &Attempt<'_>, target: &Release) -> Option<Arc<Release>> {
+    let mut undone = attempt.directory.releases(&attempt.write.at, target.version + 1..Version::MAX);
+    undone.rfind(|it| it.provenance.origin == Some(Origin::Rollback) && it.rollback_of.is_none()).cloned()
 }
 
 /// The newest stop that came after the `undone` release, if that release has touched none of the flags stopped since, and

@@ -16,7 +16,7 @@ pub(crate) enum Kind {
     Switch,
     Edit,
     Document,
-    /// Also an abort or a revert.
+    /// Also an abort, a revert, and the undoing of the last change of flags.
     Rollback,
     List,
     Reconciliation,
@@ -83,6 +83,8 @@ pub(super) fn classify(what: &What, options: &Options) -> Kind {
         Kind::Stop
     } else if all(|change| *change == ObjectChange::Resume) {
         Kind::Resume
+    } else if all(|change| *change == ObjectChange::AsInVersion(0)) {
+        Kind::Rollback
     } else if all(ObjectChange::is_switch) {
         Kind::Switch
     } else {
@@ -116,7 +118,7 @@ mod tests {
 
     #[test]
     fn only_a_write_of_nothing_but_stops_is_a_stop() {
-        use ObjectChange::{Delete, Resume, Stop, Switch};
+        use ObjectChange::{AsInVersion, Delete, Resume, Stop, Switch};
         let edit = Edit { kind: EditKind::Rules, json: "{}".into(), active: Some(false) };
         for (changes, kind) in [
             (vec![Stop(None), Stop(Some("5".to_owned()))], Kind::Stop),
@@ -126,6 +128,9 @@ mod tests {
             (vec![Stop(None), Delete], Kind::Edit),
             (vec![ObjectChange::Edit(edit)], Kind::Edit),
             (vec![Resume, Resume], Kind::Resume),
+            (vec![AsInVersion(0)], Kind::Rollback),
+            (vec![AsInVersion(0), Delete], Kind::Edit),
+            (vec![AsInVersion(3)], Kind::Edit),
         ] {
             assert_eq!(classify(&objects(&changes), &Options::default()), kind, "{changes:?}");
         }

@@ -15,6 +15,7 @@ use meridian_proto::formats::ALL_SCHEMAS_STATE_VERSION;
 use meridian_serve::objects;
 
 use super::attempt::{Attempt, Prepared};
+use super::authored::if_indexed;
 use super::{Conflict, Kind, WriteError};
 
 /// More would not fit into a refusal.
@@ -34,7 +35,7 @@ pub(super) async fn check(
     if schemas.is_empty() || write.only_rolls_back() {
         return Ok(Vec::new());
     }
-    let old = documents.index_of(old).await?.ok();
+    let old = if_indexed(attempt.pins().forms(old).await)?.map(|old| old.authored);
     let inherited = inherited(attempt, new).await?;
     schemas.retain(|(id, _)| !inherited.contains(id));
     let new = index(attempt, new).await?;
@@ -93,7 +94,7 @@ pub(super) async fn change(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Re
     directory.find_environment(at)?;
     let served = match &prepared.mutation {
         Some(Mutation::Publish { document, .. }) => vec![index(attempt, document).await?],
-        _ => documents.served_indexes(directory).await?,
+        _ => attempt.pins().current_forms().await?.into_iter().map(|it| it.authored).collect(),
     };
     let stored = directory.schemas(at).map(|(id, schema)| (id.to_owned(), schema.text.clone())).collect();
     let asked = write.options.schemas.clone();
@@ -129,9 +130,7 @@ fn changes(
                 return Err(invalid("a schema needs values: publish them first, or together with it"));
             }
             (Some(_), Some(_)) if name == DOCUMENT => name,
-            (Some(_), Some(newest)) => rules::find(newest, &name)
-                .map_err(|error| WriteError::Object { error, document: String::new() })?
-                .to_string(),
+            (Some(_), Some(newest)) => rules::find(newest, &name)?.to_string(),
         };
         match &text {
             Some(text) => stored.insert(id.clone(), text.as_str().into()),
@@ -187,7 +186,10 @@ fn refuse(findings: impl Iterator<Item = Finding>) -> Result<Vec<Finding>, Write
     if errors.is_empty() { Ok(warnings) } else { Err(WriteError::Schema(errors)) }
 }
 
-/// A check that cannot run refuses the write.
+/// The authored form of the write's document. A check that cannot run refuses the write.
 async fn index(attempt: &Attempt<'_>, document: &Document) -> Result<Arc<Index>, WriteError> {
+    if let Some(authored) = attempt.documents.authored(document) {
+        return Ok(authored);
+    }
     Ok(attempt.documents.index(document).await?.map_err(objects::Error::from)?)
 }

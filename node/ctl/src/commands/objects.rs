@@ -191,16 +191,25 @@ pub enum ObjectCommand {
     /// Delete flags or segments. This is refused if another flag still refers to them
     #[command(after_help = examples!("meridian flag delete shop/live old_banner --dry-run"))]
     Delete(Named),
-    /// Restore flags as they were in an earlier version, without touching other flags
-    #[command(after_help = examples!("meridian flag rollback shop/live checkout --to 41"))]
+    /// Undo the last change of these flags in all regions immediately, without touching other flags
+    ///
+    /// This is refused if that change is itself a rollback, has created the flag, or has turned it off as planned.
+    #[command(after_help = examples!(
+        "meridian flag rollback shop/live checkout --reason INC-812",
+        "meridian flag rollback shop/live checkout --to 41"
+    ))]
     Rollback {
         #[command(flatten)]
         named: Named,
-        /// The version to restore. A flag that did not exist in that version is deleted
+        /// Restore the flags as they were in this version, stage by stage like any edit. A flag that did not exist then is
+        /// deleted
         #[arg(long, value_name = "N", value_parser = clap::value_parser!(u64).range(1..))]
-        to: u64,
+        to: Option<u64>,
     },
 }
+
+/// The revision of the API in which version 0 stands for the one before a flag's last change.
+const LAST_CHANGE_REVISION: u32 = 6;
 
 #[derive(Clone, Debug, Args)]
 pub struct Named {
@@ -285,7 +294,15 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
         }
         ObjectCommand::Disable(named) => (named, Change::Enabled(false)),
         ObjectCommand::Delete(named) => (named, Change::Delete(true)),
-        ObjectCommand::Rollback { named, to } => (named, Change::AsInVersion(to)),
+        ObjectCommand::Rollback { named, to: Some(to) } => (named, Change::AsInVersion(to)),
+        ObjectCommand::Rollback { mut named, to: None } => {
+            if named.terms.queue || named.terms.at.is_some() {
+                let error = CommandError::new(Kind::Usage, "a rollback without a version never waits");
+                return Err(error.hint("leave out --queue and --at, or name a version with --to").into());
+            }
+            named.terms.needs = LAST_CHANGE_REVISION;
+            (named, Change::AsInVersion(0))
+        }
     };
     objects.changes =
         ids.iter().map(|id| ObjectChange { id: id.clone(), change: Some(change.clone()) }).collect();

@@ -27,8 +27,10 @@ pub enum PinCommand {
         environment: Option<EnvironmentName>,
     },
     /// Remove pins. The environment serves the same document, but the next write may undo their changes
+    ///
+    /// This is refused for a stopped flag, because only `meridian flag resume` ends a kill switch.
     #[command(after_help = examples!(
-        "meridian pin remove shop/live checkout --reason 'INC-812 is closed'",
+        "meridian pin remove shop/live price --reason 'the sale is over'",
         "meridian pin remove shop/live --all --reason 'the files are right'"
     ))]
     Remove {

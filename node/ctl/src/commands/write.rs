@@ -21,7 +21,7 @@ const MAX_IDS_IN_HINT: usize = 10;
 
 #[derive(Clone, Debug, Args)]
 pub struct PinArgs {
-    /// Undo the protected change of this flag or list, even a kill switch. May be repeated
+    /// Undo the protected change of this flag or list. Only `meridian flag resume` ends a kill switch. May be repeated
     #[arg(long, value_name = "ID")]
     pub over: Vec<String>,
     /// Leave what was changed outside the file as it is, and publish the rest
@@ -99,8 +99,12 @@ pub(super) async fn send(client: &Client, request: WriteRequest) -> Result<Write
     }
     let is_unheld = findings.iter().any(|finding| finding.rule == rule::STOP_UNFORCED);
     // The leader can keep only single objects.
-    let can_keep = !keeps_pins && !is_unheld && ids.iter().all(|id| id.contains('/'));
+    let can_keep = !keeps_pins && ids.iter().all(|id| id.contains('/'));
     let keep = if can_keep { ", or add --keep-pins to publish only the rest" } else { "" };
+    // The refusal names the resume, and no option gets past a stop.
+    if is_unheld {
+        return Err(error.into());
+    }
     let undo = if is_policy_only().await {
         ask_a_colleague(&at, ids.into_iter())
     } else {
@@ -126,7 +130,7 @@ fn overrides(ids: &BTreeSet<&str>, is_take_back: bool) -> String {
         "to serve what was rolled back, add: --again".to_owned()
     } else if ids.len() <= MAX_IDS_IN_HINT {
         let over: String = ids.iter().map(|id| format!(" --over {}", shell_word(id))).collect();
-        format!("to undo it and any kill switch on it, add:{over}")
+        format!("to undo it, add:{over}")
     } else {
         "to undo the changes, add --expect-version with the newest version, or --over ID for each".to_owned()
     }

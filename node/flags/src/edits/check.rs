@@ -32,20 +32,22 @@ pub fn check(
     edited: Bytes,
     options: Options<'_>,
 ) -> Result<(Index, Vec<Finding>), ObjectError> {
-    let format = old.format();
-    let validate = |document: &[u8], concerns: &dyn Fn(&Path<'_>) -> bool| {
-        let report =
-            formats::check_parts(format, document, options, concerns).ok_or(ObjectError::Cancelled)?;
-        if report.is_accepted() {
-            Ok(report.findings().to_vec())
-        } else {
-            Err(ObjectError::Invalid(report.errors().cloned().collect()))
-        }
-    };
-    if edited.len() > formats::max_checked_bytes(format) {
-        validate(&edited, &|_| false)?;
+    if edited.len() > formats::max_checked_bytes(old.format()) {
+        validate(old, &edited, options, &|_| false)?;
     }
-    let new = old.edited(edited.clone())?;
+    let new = old.edited(edited)?;
+    let warnings = check_indexed(old, &new, changes, options)?;
+    Ok((new, warnings))
+}
+
+/// The same for a document that has an index already.
+pub fn check_indexed(
+    old: &Index,
+    new: &Index,
+    changes: &[(Id, Change)],
+    options: Options<'_>,
+) -> Result<Vec<Finding>, ObjectError> {
+    let edited = new.document();
     let is_written = |id: &Id, change: &Change| match change {
         // This brings back what a record holds, which no validation has read.
         Change::Switch(true) | Change::Resume(_) => {
@@ -54,22 +56,42 @@ pub fn check(
         Change::Switch(false) | Change::Disable | Change::Stop | Change::Force(_) => false,
         Change::Put(_) | Change::Merge(_) | Change::Reword(_) | Change::Delete | Change::AsIn(_) => true,
     };
-    let written = changes.iter().filter(|(id, change)| is_written(id, change) && old.differs(&new, id));
+    let written = changes.iter().filter(|(id, change)| is_written(id, change) && old.differs(new, id));
     let written: Vec<&str> = written.map(|(id, _)| &**id).collect();
     let mut warnings = Vec::new();
     if !written.is_empty() {
-        let leftovers = (dialect(format).leftovers)(&new, &written);
+        let leftovers = (dialect(old.format()).leftovers)(new, &written);
         refuse_dangling(&new.newly_dangling(old).chain(&leftovers).collect::<Vec<_>>())?;
-        let scope = Scope::new(old, &new, &written);
-        let excerpt = scope.excerpt(&new);
-        let found = validate(excerpt.as_ref().map_or(&edited, String::as_bytes), &|path| scope.has(path));
-        debug_assert_eq!(format!("{found:?}"), format!("{:?}", validate(&edited, &|path| scope.has(path))));
+        let scope = Scope::new(old, new, &written);
+        let excerpt = scope.excerpt(new);
+        let found = validate(old, excerpt.as_ref().map_or(edited, String::as_bytes), options, &|path| {
+            scope.has(path)
+        });
+        debug_assert_eq!(
+            format!("{found:?}"),
+            format!("{:?}", validate(old, edited, options, &|path| scope.has(path)))
+        );
         warnings = found?;
-        warnings.extend(rules::warnings(old, &new, &written, &warnings));
-        warnings.extend(lookalikes(old, &new, &written));
+        warnings.extend(rules::warnings(old, new, &written, &warnings));
+        warnings.extend(lookalikes(old, new, &written));
     }
-    warnings.extend(opens(old, &new, changes));
-    Ok((new, warnings))
+    warnings.extend(opens(old, new, changes));
+    Ok(warnings)
+}
+
+fn validate(
+    old: &Index,
+    document: &[u8],
+    options: Options<'_>,
+    concerns: &dyn Fn(&Path<'_>) -> bool,
+) -> Result<Vec<Finding>, ObjectError> {
+    let report =
+        formats::check_parts(old.format(), document, options, concerns).ok_or(ObjectError::Cancelled)?;
+    if report.is_accepted() {
+        Ok(report.findings().to_vec())
+    } else {
+        Err(ObjectError::Invalid(report.errors().cloned().collect()))
+    }
 }
 
 /// What the change of an object means for users.

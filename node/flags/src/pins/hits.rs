@@ -10,8 +10,7 @@ use meridian_model::facts::Origin;
 use meridian_model::ids::Version;
 use meridian_model::pin::{Cause, Field, Numbered, Pin, Pinned, Pinning, names};
 
-use super::below::Below;
-use super::{Step, planted};
+use super::Step;
 use crate::objects::{Id, Index, Object, ObjectValue, REST, SafeValue, changed_ids};
 use crate::rule_model::{Reach, State};
 use crate::rules;
@@ -72,23 +71,11 @@ impl Effect {
 }
 
 impl Writer {
-    /// The pins other than stops that a whole document meets. `served` has the documents that regions serve, the newest
-    /// last. It is empty if they cannot be read.
-    pub(super) fn hits_of_document(
-        &self,
-        pins: &[Numbered],
-        served: &[&Index],
-        next: &Index,
-        below: Option<&Below>,
-    ) -> Vec<PinHit> {
+    /// The pins other than stops that a whole document meets. `served` has the authored documents of the regions, the
+    /// newest last. It is empty if they cannot be read.
+    pub(super) fn hits_of_document(&self, pins: &[Numbered], served: &[&Index], next: &Index) -> Vec<PinHit> {
         let hits = pins.iter().filter(|(_, pin)| !pin.is_of_list()).filter_map(|(number, pin)| {
-            let effect = match below.filter(|below| below.covers(pin)) {
-                // A pin that 0.4.0 made during a stop has the stop's form.
-                Some(_) if pin.cause == Cause::TakenBack && is_as_before(next, pin) => self.if_undone(pin),
-                Some(below) => self.effect_below_stop(pin, below),
-                None => self.effect(pin, served, next),
-            };
-            Some(PinHit { number: *number, pin: pin.clone(), effect: effect? })
+            Some(PinHit { number: *number, pin: pin.clone(), effect: self.effect(pin, served, next)? })
         });
         hits.collect()
     }
@@ -122,19 +109,6 @@ impl Writer {
             }
             Cause::Off | Cause::TakenBack => self.if_agreed(),
         }
-    }
-
-    /// A field that all regions have below the stop does not count, and so the switch never does.
-    fn effect_below_stop(&self, pin: &Pin, below: &Below) -> Option<Effect> {
-        if pin.cause == Cause::ByHand {
-            return self.effect_on_edit(pin, below.served.last().map(Arc::as_ref), &below.next);
-        }
-        let next = ObjectValue::of(&below.next, &pin.id);
-        let served: Vec<_> = below.served.iter().map(|served| ObjectValue::of(served, &pin.id)).collect();
-        let returns = pin.fields().iter().any(|field| {
-            next.has(&field.path, field.was) && served.iter().any(|it| !it.has(&field.path, field.was))
-        });
-        if returns { self.if_undone(pin) } else { self.if_agreed() }
     }
 
     fn effect_on_edit(&self, pin: &Pin, newest: Option<&Index>, next: &Index) -> Option<Effect> {
@@ -244,8 +218,9 @@ impl Writer {
         self.pinning.mirror.as_ref().is_some_and(|mirror| mirror.pause.is_none())
     }
 
+    /// Only a resume ends a stop.
     pub fn overrides(&self, pin: &Pin) -> bool {
-        self.over.iter().any(|word| names(word, &pin.id))
+        pin.stop.is_none() && self.over.iter().any(|word| names(word, &pin.id))
     }
 }
 
@@ -284,13 +259,6 @@ pub(super) fn id_in(document: &Index, pin: &Pin) -> Id {
         return counterpart;
     }
     pin.id.clone()
-}
-
-/// Whether a new stop only covers the fields of this pin, although the stop's form may have one of their old values.
-pub(super) fn outlasts_stop(pin: &Pin, steps: &[Step<'_>]) -> bool {
-    !pin.has_switch()
-        && steps.iter().all(|step| !is_as_before(step.new, pin))
-        && !planted("stop-ends-other-pins")
 }
 
 /// Whether the document has a value that was taken back, or has a disabled flag on.

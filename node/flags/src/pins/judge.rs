@@ -1,45 +1,42 @@
 //! Decides what a write does to the pins of its environment, and what they do to the write. This blocks, and is pure.
 //!
-//! Stops come first, because they change the document. `hits` then has the rules of the other pins.
+//! `hits` has the rules of the pins, which see only authored documents. Stops are forced last.
 
-use std::cell::LazyCell;
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use meridian_model::Format;
 use meridian_model::bounds::MAX_PINS;
-use meridian_model::facts::{ChangedId, Origin};
+use meridian_model::facts::Origin;
 use meridian_model::pin::{Cause, Numbered, Pin, names};
-use meridian_model::published::Published;
 use meridian_model::queue::Intent;
-use meridian_model::{Format, Version};
 
-use super::below::{StepsBelow, last_published};
-use super::hits::outlasts_stop;
 use super::keep::{edited, meet};
 use super::stops::{Stops, held, in_force, is_dormant, only_stops, remade, stop_of};
-use super::{Effect, Maker, PinHit, Ruling, Step, Switched, Writer, lifted, planted};
+use super::{Effect, Forms, Maker, PinHit, Ruling, Step, Switched, Writer};
 use crate::edits::Change;
 use crate::objects::nested::is_displaced;
 use crate::objects::{Id, Index, SafeValue, changed_ids};
-use crate::stops::{Stop, differs_only_in_switch, has_stop_record, is_inverted, published_in};
+use crate::stops::{Stop, differs_only_in_switch, is_inverted, published_in};
 
 pub enum Write<'a> {
     Document(WholeWrite<'a>),
-    /// The documents have the stops that the write does not lift.
-    Objects {
-        steps: &'a [Step<'a>],
-        named: &'a [Named],
-    },
+    Objects(ObjectsWrite<'a>),
+}
+
+/// A change of objects. During a rollout it has two steps, and that of the newest document is the last.
+pub struct ObjectsWrite<'a> {
+    pub authored: &'a [Step<'a>],
+    pub served: &'a [Step<'a>],
+    pub named: &'a [Named],
 }
 
 /// A publish, a rollback, an abort or a revert.
 pub struct WholeWrite<'a> {
     /// The settled document if a rollout runs, and the newest. Empty if they cannot be read.
-    pub served: &'a [Arc<Index>],
+    pub current: &'a [Forms],
     /// `None` if it has no index.
-    pub sent: Option<Arc<Index>>,
-    /// The version that has the sent document, or 0 for a new one.
-    pub restores: Version,
+    pub sent: Option<Forms>,
     /// The cause of the pins that the write makes, if it makes any.
     pub makes: Option<Cause>,
     pub maker: &'a Maker,
@@ -50,6 +47,7 @@ pub struct Named {
     pub id: Id,
     pub intent: Intent,
     pub is_rollback: bool,
+    pub ends_stop: bool,
     /// The write changes nothing of it but the switch.
     pub is_switch: bool,
     pub maker: Maker,
@@ -59,63 +57,75 @@ pub struct Named {
 pub fn judge(writer: &Writer, pins: &[Numbered], write: Write<'_>) -> Ruling {
     let (mut ruling, steps) = match &write {
         Write::Document(write) => {
-            let step = write.served.last().zip(write.sent.as_ref()).map(|(old, new)| Step { old, new });
+            let both = write.current.last().zip(write.sent.as_ref());
+            let step = both.map(|(old, new)| Step { old: &old.served, new: &new.served });
             (judge_document(writer, pins, write), Vec::from_iter(step))
         }
-        Write::Objects { steps, named } => (judge_objects(writer, pins, steps, named), steps.to_vec()),
+        Write::Objects(write) => (judge_objects(writer, pins, write), write.served.to_vec()),
     };
-    if !planted("stop-moves-in-silence") {
-        ruling.find_other_items(pins, &steps);
-    }
+    ruling.find_other_items(pins, &steps);
     ruling
 }
 
 fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) -> Ruling {
+    let Some(sent) = &write.sent else { return judge_unindexed(writer, pins) };
     let (stops, others): (Vec<_>, Vec<_>) = pins.iter().cloned().partition(|(_, pin)| pin.stop.is_some());
-    let served: Vec<_> = write.served.iter().map(Arc::as_ref).collect();
-    let Some(sent) = &write.sent else {
-        if writer.takes_rollout_back() {
-            return Ruling::default();
-        }
-        // Nothing shows that a document without an index has what is pinned.
-        let bound =
-            pins.iter().filter(|(_, pin)| pin.stop.is_some() || writer.is_file() && !pin.is_of_list());
-        let hits = bound.filter_map(|(number, pin)| {
-            let is_stopped = pin.stop.is_some() && !writer.overrides(pin);
-            let effect = if is_stopped { Effect::Stops } else { writer.if_undone(pin)? };
-            Some(PinHit { number: *number, pin: pin.clone(), effect })
-        });
-        return Ruling { hits: hits.collect(), ..Ruling::default() };
-    };
+    let current: Vec<_> = write.current.iter().map(|it| it.authored.clone()).collect();
 
-    let (mut stop_hits, in_force) = judge_stops(writer, &stops, &served, sent);
-    let recorded = |id: &Id| {
-        let recorded = stop_of(&stops, id)?.published_at(write.restores);
-        recorded.filter(|it| *it != Published::Forced && !planted("rollback-takes-the-forced-switch"))
-    };
-    let over_sent = in_force.over_published(|id| recorded(id).is_none());
-    let mut next = over_sent.force(sent).map_or_else(|| sent.clone(), Arc::new);
-    let mut ruling = Ruling::default();
-    for (_, pin) in &stops {
-        let stop = over_sent.get(&pin.id).cloned().or_else(|| held(sent, pin));
-        let published =
-            match recorded(&pin.id).unwrap_or_else(|| published_in(sent, &pin.id, stop.as_deref())) {
-                // A file that was saved from `meridian get` has the record of the stop, which no author has written.
-                Published::Forced if writer.origin != Origin::Mirror && has_stop_record(sent, &pin.id) => {
-                    match last_published(pin) {
-                        Published::Absent => Published::On,
-                        earlier => earlier,
-                    }
-                }
-                published => published,
-            };
-        ruling.published.push((pin.id.clone(), published));
+    // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
+    let mut next = sent.authored.clone();
+    let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
+    let hits = meet(writer, &others, &current, &mut next);
+    // Off wins over what a pin keeps, too.
+    off_at_source.extend(keep_off_at_source(writer, pins, write, &mut next));
+    let mut ruling = Ruling { hits, off_at_source: Vec::from_iter(off_at_source), ..Ruling::default() };
+
+    let released = force_stops(writer, &stops, write.current, sent, &next, &mut ruling);
+    ruling.hits.sort_by_key(|hit| hit.number);
+    if let Some(newest) = write.current.last() {
+        ruling.changed = Some(changed_ids(&newest.served, &released));
+        if let Some(cause) = write.makes {
+            pin_document(writer, pins, write, cause, &next, &mut ruling);
+        }
     }
-    stop_hits.retain_mut(|PinHit { pin, effect, .. }| {
-        let stop = in_force.get(&pin.id).filter(|stop| !displaces(writer, &served, sent, &pin.id, stop));
-        if *effect != Effect::Kept || stop.is_some_and(|stop| stop.holds_in(&next, &pin.id)) {
+    ruling.kept = (!Arc::ptr_eq(&sent.served, &released)).then_some(released);
+    ruling.authored = Some(next);
+    ruling
+}
+
+/// Nothing shows that a document without an index has what is pinned.
+fn judge_unindexed(writer: &Writer, pins: &[Numbered]) -> Ruling {
+    if writer.takes_rollout_back() {
+        return Ruling::default();
+    }
+    let bound = pins.iter().filter(|(_, pin)| pin.stop.is_some() || writer.is_file() && !pin.is_of_list());
+    let hits = bound.filter_map(|(number, pin)| {
+        let effect = if pin.stop.is_some() { Effect::Stops } else { writer.if_undone(pin)? };
+        Some(PinHit { number: *number, pin: pin.clone(), effect })
+    });
+    Ruling { hits: hits.collect(), ..Ruling::default() }
+}
+
+/// Returns the served form of the `authored` document, and adds what becomes of each stop to the ruling.
+fn force_stops(
+    writer: &Writer,
+    stops: &[Numbered],
+    current: &[Forms],
+    sent: &Forms,
+    authored: &Arc<Index>,
+    ruling: &mut Ruling,
+) -> Arc<Index> {
+    let served: Vec<_> = current.iter().map(|it| &*it.served).collect();
+    let (mut hits, in_force) = judge_stops(writer, stops, &served, &sent.served);
+    let released = in_force.force(authored);
+    hits.retain_mut(|PinHit { pin, effect, .. }| {
+        let stop =
+            in_force.get(&pin.id).filter(|stop| !displaces(writer, &served, &sent.served, &pin.id, stop));
+        if *effect != Effect::Kept || stop.is_some_and(|stop| stop.holds_in(&released, &pin.id)) {
             return true;
-        } else if stop.is_some_and(|stop| stop.misses(&next, &pin.id)) || waits_for_flag(&served, sent, pin) {
+        } else if stop.is_some_and(|stop| stop.misses(&released, &pin.id))
+            || waits_for_flag(&served, &sent.served, pin)
+        {
             ruling.without_flag.push(pin.clone());
             return false;
         }
@@ -123,92 +133,36 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
         *effect = Effect::Stops;
         true
     });
-    // The pins meet the document as it is released, and so with the switches that a mirror keeps off.
-    let mut off_at_source = keep_off_at_source(writer, pins, write, &mut next);
-    let mut hits = meet(writer, &others, &ruling.published, write.served, &mut next);
-    meet_disablings_below_stops(writer, pins, write, &mut ruling.published, &mut hits);
-    // A resume must not delete a flag that a pin has kept.
-    for (id, published) in ruling.published.iter_mut().filter(|(_, it)| *it == Published::Absent) {
-        if hits.iter().any(|hit| hit.effect == Effect::Kept && hit.pin.id == *id)
-            && let Some(stop) = stop_of(&stops, id)
-        {
-            *published = last_published(stop);
-        }
-    }
-    // The files have not adopted what a stop has put in.
-    hits.retain(|PinHit { pin, effect, .. }| {
-        *effect != Effect::Adopted || pin.cause == Cause::ByHand || in_force.get(&pin.id).is_none()
-    });
-
     if writer.origin == Origin::Abort {
-        ruling.guarded = guarded(writer, stop_hits.iter().filter(|hit| hit.effect == Effect::Undone));
+        ruling.guarded = guarded(writer, hits.iter().filter(|hit| hit.effect == Effect::Undone));
     }
-    // Off wins over what a pin keeps, too.
-    off_at_source.extend(keep_off_at_source(writer, pins, write, &mut next));
-    ruling.off_at_source = Vec::from_iter(off_at_source);
-    // An object that is kept as it was may lack its stop.
-    next = in_force.force(&next).map_or(next, Arc::new);
-    hits.extend(stop_hits);
-    hits.sort_by_key(|hit| hit.number);
+    ruling.hits.extend(hits);
+    let published = |id: &Id| (id.clone(), published_in(authored, id, in_force.get(id)));
+    ruling.published = stops.iter().map(|(_, pin)| published(&pin.id)).collect();
 
-    if let Some(newest) = served.last() {
-        let changed = changed_ids(newest, &next);
-        if let Some(cause) = write.makes {
-            pin_document(writer, pins, write, cause, &changed, &next, &mut ruling);
-        }
-        ruling.changed = Some(changed);
-    }
-    Ruling { hits, kept: (!Arc::ptr_eq(sent, &next)).then_some(next), ..ruling }
+    // A document that came with its stops keeps its bytes.
+    let has_its_stops =
+        !Arc::ptr_eq(&sent.authored, &sent.served) && changed_ids(&sent.served, &released).is_empty();
+    if has_its_stops { sent.served.clone() } else { released }
 }
 
-/// A stop hides that a document has a disabled flag on, and its resume would then enable that flag.
-fn meet_disablings_below_stops(
-    writer: &Writer,
-    pins: &[Numbered],
-    write: &WholeWrite<'_>,
-    published: &mut [(Id, Published)],
-    hits: &mut Vec<PinHit>,
-) {
-    let is_on = |document: &Index, id: &Id| document.get(id).and_then(|flag| flag.enabled);
-    let Some((newest, sent)) = write.served.last().zip(write.sent.as_ref()) else { return };
-    let below = LazyCell::new(|| lifted(newest, Version::MAX, pins).ok());
-    for (number, pin) in pins.iter().filter(|(_, pin)| pin.is_disabling()) {
-        let Some((id, state @ Published::On)) = published.iter_mut().find(|(id, _)| *id == pin.id) else {
-            continue;
-        };
-        let is_enabled = is_on(sent, id) == Some(true)
-            && below.as_ref().is_some_and(|below| is_on(below, id) == Some(false));
-        let Some(mut effect) = (if is_enabled { writer.if_undone(pin) } else { None }) else { continue };
-        if effect == Effect::Stops && writer.repairs() {
-            (*state, effect) = (Published::Off, Effect::Kept);
-        }
-        hits.retain(|hit| hit.number != *number);
-        hits.push(PinHit { number: *number, pin: pin.clone(), effect });
-    }
-}
-
-/// Makes the pins of a take-back, or of a publish beside a source. `changed` compares `next` with the newest document.
+/// Makes the pins of a take-back, or of a publish beside a source.
 fn pin_document(
     writer: &Writer,
     pins: &[Numbered],
     write: &WholeWrite<'_>,
     cause: Cause,
-    changed: &[ChangedId],
     next: &Index,
     ruling: &mut Ruling,
 ) {
-    let mut ids: BTreeSet<_> = changed.iter().map(|changed| changed.id.clone()).collect();
-    if let [settled, _] = write.served {
-        ids.extend(changed_ids(settled, next).into_iter().map(|changed| changed.id));
-    }
-    let steps: Vec<_> = write.served.iter().map(|old| Step { old, new: next }).collect();
-    let below = StepsBelow::new(pins, &steps);
-    let below = below.steps();
+    let steps: Vec<_> = write.current.iter().map(|old| Step { old: &old.authored, new: next }).collect();
+    let changed = steps.iter().flat_map(|step| changed_ids(step.old, next));
+    let ids: BTreeSet<_> = changed.map(|changed| changed.id).collect();
     for id in &ids {
-        ruling.new.add_fields(write.maker, cause, id, &below);
+        ruling.new.add_fields(write.maker, cause, id, &steps);
     }
     // Beside changed values, another order is mostly the work of a formatter. A mirror cannot keep an order.
-    if ids.is_empty() && writer.pinning.mirror.is_none() && !planted("order-is-not-pinned") {
+    if ids.is_empty() && writer.pinning.mirror.is_none() {
         ruling.new.add_order(write.maker, cause, &steps);
     }
     // Each pin of a text stands for the lines that its own release has changed.
@@ -224,15 +178,14 @@ fn displaces(writer: &Writer, served: &[&Index], sent: &Index, id: &str, stop: &
 }
 
 /// Whether the document has another format, in which a stop of the same name goes on.
-fn is_handed_over(writer: &Writer, stops: &[Numbered], served: &[&Index], sent: &Index, pin: &Pin) -> bool {
+fn is_handed_over(stops: &[Numbered], served: &[&Index], sent: &Index, pin: &Pin) -> bool {
     if !sent.is_foreign(&pin.id) {
         return false;
     }
     let Some((_, name)) = pin.id.split_once('/') else { return false };
     let mut others =
         stops.iter().map(|(_, it)| it).filter(|it| names(name, &it.id) && !sent.is_foreign(&it.id));
-    others.any(|it| !writer.overrides(it) && in_force(served, it).is_some())
-        && !planted("stop-ignores-its-counterpart")
+    others.any(|it| in_force(served, it).is_some())
 }
 
 /// Whether a stop lets a document without its flag pass, because regions serve such a document already.
@@ -248,10 +201,10 @@ fn keep_off_at_source(
     write: &WholeWrite<'_>,
     next: &mut Arc<Index>,
 ) -> BTreeSet<Id> {
-    let (off, pins) = match (&write.sent, write.served.last()) {
+    let (off, pins) = match (&write.sent, write.current.last()) {
         _ if !writer.follows_mirror() => return BTreeSet::new(),
-        (Some(sent), Some(_)) if writer.origin == Origin::Mirror => (sent, &[][..]),
-        (_, Some(newest)) => (newest, pins),
+        (Some(sent), Some(_)) if writer.origin == Origin::Mirror => (&sent.authored, &[][..]),
+        (_, Some(newest)) => (&newest.authored, pins),
         (_, None) => return BTreeSet::new(),
     };
     let ids = switched_on(off, next, pins);
@@ -272,13 +225,11 @@ fn keep_off_at_source(
 fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Index) -> (Vec<PinHit>, Stops) {
     let (mut hits, mut staying) = (Vec::new(), Stops::default());
     for (number, pin) in pins {
-        let lacks_value = served.is_empty() || is_dormant(served, pin);
-        let stop = in_force(served, pin).or_else(|| if lacks_value { remade(sent, pin) } else { None });
-        // A target that the rollout has added goes with it, and must not take the stop along.
-        let goes_back = writer.takes_rollout_back() && !planted("abort-needs-the-added-target");
+        let stop = in_force(served, pin).or_else(|| remade(sent, pin));
         let has_served_targets = served.iter().any(|it| it.targets(&pin.id).eq(sent.targets(&pin.id)));
         let stop = stop.map(|stop| {
-            if goes_back {
+            // A target that the rollout has added goes with it, and must not take the stop along.
+            if writer.takes_rollout_back() {
                 Arc::new(stop.with_targets_of(sent, &pin.id))
             } else if has_served_targets {
                 Arc::new(stop.in_version(sent, &pin.id))
@@ -290,20 +241,18 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
             |stop: &Stop| stop.misses(sent, &pin.id) || displaces(writer, served, sent, &pin.id, stop);
         let misses = stop.as_deref().is_some_and(misses);
         let holds = !misses && stop.as_ref().is_some_and(|stop| stop.holds_in(sent, &pin.id));
-        let effect = match &stop {
-            // No region has it: it came with a rollout whose abort could not compare the documents.
-            None if !lacks_value => Some(Effect::Adopted),
-            _ if writer.overrides(pin) => Some(Effect::Overridden),
-            _ if is_handed_over(writer, pins, served, sent, pin) => Some(Effect::Adopted),
-            _ if waits_for_flag(served, sent, pin) => Some(Effect::Kept),
-            // A source that had the flag off before the stop has decided nothing, and may still launch it.
-            _ if holds && writer.origin == Origin::Mirror && !pin.was_off_at_source => Some(Effect::Adopted),
-            _ if misses => Some(Effect::Kept),
-            // The flag goes with its rollout, and its stop waits until it returns.
-            _ if writer.takes_rollout_back() && sent.counterpart(&pin.id).is_none() => None,
-            // The settled document lacks only a stop that 0.6.0 has sent through the stages.
-            _ if writer.takes_rollout_back() => (!holds).then_some(Effect::Undone),
-            _ => (!holds).then_some(Effect::Kept),
+        let effect = if is_handed_over(pins, served, sent, pin) {
+            Some(Effect::Adopted)
+        } else if misses || waits_for_flag(served, sent, pin) {
+            Some(Effect::Kept)
+        } else if holds {
+            None
+        } else if writer.takes_rollout_back() {
+            // A flag may go with its rollout, and its stop then waits until it returns. Otherwise the settled document
+            // lacks only a stop that 0.6.0 has sent through the stages.
+            sent.counterpart(&pin.id).map(|_| Effect::Undone)
+        } else {
+            Some(Effect::Kept)
         };
         if effect == Some(Effect::Kept) || effect.is_none() && holds {
             staying.0.extend(stop.map(|stop| (pin.id.clone(), stop)));
@@ -313,29 +262,19 @@ fn judge_stops(writer: &Writer, pins: &[Numbered], served: &[&Index], sent: &Ind
     (hits, staying)
 }
 
-fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: &[Named]) -> Ruling {
-    let with_intent = |intents: &[Intent]| -> BTreeSet<Id> {
-        named.iter().filter(|named| intents.contains(&named.intent)).map(|named| named.id.clone()).collect()
+fn judge_objects(writer: &Writer, pins: &[Numbered], write: &ObjectsWrite<'_>) -> Ruling {
+    let ObjectsWrite { served: steps, named, .. } = *write;
+    let with_intent = |intent| -> BTreeSet<Id> {
+        named.iter().filter(|named| named.intent == intent).map(|named| named.id.clone()).collect()
     };
-    let switched = Switched {
-        on: with_intent(&[Intent::On, Intent::Resume]),
-        off: with_intent(&[Intent::Off, Intent::Stop]),
-    };
-    let stops = only_stops(pins);
-    let others = pins.iter().filter(|(_, pin)| pin.stop.is_none());
-    let (switches, fields): (Vec<_>, Vec<_>) = others.cloned().partition(|(_, pin)| pin.cause == Cause::Off);
-    let below = StepsBelow::new(pins, steps);
-    let below = below.steps();
-    let stopping = with_intent(&[Intent::Stop]);
-    let mut hits = writer.hits_of_objects(&fields, &below, &switched);
-    hits.retain(|hit| !(stopping.contains(&hit.pin.id) && outlasts_stop(&hit.pin, steps)));
-    hits.extend(writer.hits_of_objects(&switches, steps, &switched));
-    hits.sort_by_key(|hit| hit.number);
+    let switched = Switched { on: with_intent(Intent::On), off: with_intent(Intent::Off) };
+    let others: Vec<_> = pins.iter().filter(|(_, pin)| pin.stop.is_none()).cloned().collect();
+    let hits = writer.hits_of_objects(&others, write.authored, &switched);
     let mut ruling = Ruling { hits, ..Ruling::default() };
 
     let by_id: BTreeMap<_, _> = named.iter().map(|named| (&named.id, named)).collect();
     let served: Vec<_> = steps.iter().map(|step| step.old).collect();
-    for (number, pin) in stops {
+    for (number, pin) in only_stops(pins) {
         // A stop that the running rollout ends does not bind the newest document.
         let bound = &steps[..steps.len().saturating_sub(usize::from(pin.ends_with.is_some()))];
         let owner = steps.iter().find_map(|step| step.old.owner(&pin.id).or_else(|| step.new.owner(&pin.id)));
@@ -349,15 +288,18 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
                     !is_rollback && is_displaced(old, new, &pin.id) && !is_displaced(old, old, &pin.id)
                 }
                 Some(_) => held(new, &pin).is_none(),
-                None => new.counterpart(&pin.id).is_some() && is_dormant(&served, &pin),
+                None => {
+                    new.counterpart(&pin.id).is_some()
+                        && is_dormant(&served, &pin)
+                        && held(new, &pin).is_none()
+                }
             })
         };
         let effect = match by_id.get(&pin.id) {
             // The running rollout lifts it, and some regions still have it.
             Some(named) if pin.ends_with.is_some() && !named.maker.is_emergency && !is_lost() => continue,
-            Some(named) if named.intent.lifts() || writer.overrides(&pin) => Effect::Overridden,
+            Some(named) if named.ends_stop => Effect::Overridden,
             Some(named) if named.intent == Intent::Stop && is_lost() => Effect::Overridden,
-            None if writer.overrides(&pin) && (around.is_some() || is_lost()) => Effect::Overridden,
             _ if is_lost() => {
                 ruling.unheld = Some(pin.id.clone());
                 Effect::Stops
@@ -376,13 +318,11 @@ fn judge_objects(writer: &Writer, pins: &[Numbered], steps: &[Step<'_>], named: 
     }
     ruling.guarded = guarded(writer, ruling.hits.iter().filter(|hit| hit.effect.ends_pin()));
 
-    pin_objects(pins, steps, &below, named, &mut ruling);
+    pin_objects(pins, write, &mut ruling);
     if writer.follows_mirror()
-        && let Some(Step { old, new }) = steps.last()
+        && let Some(Step { old, new }) = write.authored.last()
     {
         ruling.off_at_source = switched_on(old, new, pins);
-        // Plain JSON has no mark of a stop, so a stop that gives true looks like a switch.
-        ruling.off_at_source.retain(|id| by_id.get(id).is_none_or(|named| named.intent != Intent::Stop));
         for pin in ruling.new.pins.iter_mut().filter(|pin| pin.cause == Cause::Off) {
             let was_off = old.get(&pin.id).is_some_and(|object| object.enabled == Some(false));
             pin.was_off_at_source = was_off && !is_switched_here(&pin.id, pins);
@@ -397,19 +337,15 @@ fn guarded<'a>(writer: &Writer, undone: impl Iterator<Item = &'a PinHit>) -> Opt
 }
 
 /// Makes the pins of a change of objects. Kill switches come first, so that a bound leaves out other objects.
-fn pin_objects(
-    pins: &[Numbered],
-    steps: &[Step<'_>],
-    below: &[Step<'_>],
-    named: &[Named],
-    ruling: &mut Ruling,
-) {
+fn pin_objects(pins: &[Numbered], write: &ObjectsWrite<'_>, ruling: &mut Ruling) {
+    let ObjectsWrite { authored, served, named } = *write;
     let kept = ruling.hits.iter().filter(|hit| hit.effect == Effect::Kept).map(|hit| hit.pin.id.clone());
     let kept: BTreeSet<_> = kept.collect();
     let mut remaining = MAX_PINS.saturating_sub(pins.iter().filter(|(_, pin)| pin.stop.is_some()).count());
     let mut named = Vec::from_iter(named);
     named.sort_by_key(|named| (named.intent != Intent::Stop, named.intent != Intent::Off));
     for Named { id, intent, maker, .. } in &named {
+        let steps = if *intent == Intent::Stop { served } else { authored };
         let is_changed = steps.iter().any(|step| step.old.differs(step.new, id));
         let own = pins
             .iter()
@@ -452,13 +388,13 @@ fn pin_objects(
         }
     }
     for Named { id, intent, is_switch, maker, .. } in named {
-        let has_only_switch = || steps.iter().all(|step| differs_only_in_switch(step.old, step.new, id));
+        let has_only_switch = || authored.iter().all(|step| differs_only_in_switch(step.old, step.new, id));
         match intent {
-            _ if steps.iter().all(|step| !step.old.differs(step.new, id)) => {}
-            Intent::On if has_only_switch() => ruling.new.add_enabling(maker, id, steps),
+            _ if authored.iter().all(|step| !step.old.differs(step.new, id)) => {}
+            Intent::On if has_only_switch() => ruling.new.add_enabling(maker, id, authored),
             // A switch-off has its pin, and a resume makes the flag as the files have it.
             Intent::Stop | Intent::Off | Intent::Resume if *is_switch || has_only_switch() => {}
-            _ => ruling.new.add_fields(maker, Cause::ByHand, id, below),
+            _ => ruling.new.add_fields(maker, Cause::ByHand, id, authored),
         }
     }
     ruling.new.replace_earlier(pins);

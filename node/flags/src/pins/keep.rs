@@ -4,9 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_model::pin::{Cause, Numbered, Pin};
-use meridian_model::published::Published;
 
-use super::below::Below;
 use super::hits::{changes_held, id_in};
 use super::{Effect, PinHit, Writer};
 use crate::checks::new_faults;
@@ -28,29 +26,26 @@ enum Extent {
 /// pin: the switch may give an object that was taken back, and the settled object may have the switch on.
 const ROUNDS: [Extent; 5] = [Extent::Fields, Extent::Fields, Extent::Object, Extent::Object, Extent::Object];
 
-/// Meets the pins that are no stops. A write that repairs gets their state into `next`, instead of being refused.
+/// Meets the pins that are no stops, in authored documents. A write that repairs gets their state into `next`, instead of being refused.
 pub(super) fn meet(
     writer: &Writer,
     pins: &[Numbered],
-    stopped: &[(Id, Published)],
     served: &[Arc<Index>],
     next: &mut Arc<Index>,
 ) -> Vec<PinHit> {
     let documents: Vec<_> = served.iter().map(Arc::as_ref).collect();
-    let mut below = Below::new(pins, stopped, &documents, next);
-    let mut hits = writer.hits_of_document(pins, &documents, next, below.as_ref());
+    let mut hits = writer.hits_of_document(pins, &documents, next);
     if !writer.repairs() {
         return hits;
     }
     let mut kept = BTreeMap::new();
     for extent in ROUNDS {
-        let round = Round { writer, served, next, below: below.as_ref(), extent };
+        let round = Round { writer, served, next, extent };
         let Some(document) = round.keep(&hits) else { continue };
         *next = Arc::new(document);
         let stopping = hits.into_iter().filter(|hit| hit.effect == Effect::Stops);
         kept.extend(stopping.map(|hit| (hit.number, PinHit { effect: Effect::Kept, ..hit })));
-        below = Below::new(pins, stopped, &documents, next);
-        hits = writer.hits_of_document(pins, &documents, next, below.as_ref());
+        hits = writer.hits_of_document(pins, &documents, next);
     }
     // The files have not adopted what the leader has put in.
     let kept_ids: BTreeSet<_> = kept.values().map(|hit| hit.pin.id.clone()).collect();
@@ -72,7 +67,6 @@ struct Round<'a> {
     writer: &'a Writer,
     served: &'a [Arc<Index>],
     next: &'a Index,
-    below: Option<&'a Below>,
     extent: Extent,
 }
 
@@ -101,16 +95,12 @@ impl Round<'_> {
                 Change::Disable
             });
         }
-        let (served, next) = match self.below.filter(|below| pins.iter().any(|pin| below.covers(pin))) {
-            Some(below) => (&below.served[..], &below.next),
-            None => (self.served, self.next),
-        };
-        let (settled, newest) = (served.first()?, served.last()?);
+        let (settled, newest) = (self.served.first()?, self.served.last()?);
         // An edit that is still rolling out may go through the stages again, but not to all regions.
         let is_rolling_out = |pin: &&Pin| pin.cause == Cause::ByHand && changes_held(settled, newest, pin);
         let from = if self.writer.is_staged && pins.iter().any(is_rolling_out) { newest } else { settled };
         match self.extent {
-            Extent::Fields => with_fields(next, from, id, pins).map(|json| Change::Put(json.into())),
+            Extent::Fields => with_fields(self.next, from, id, pins).map(|json| Change::Put(json.into())),
             Extent::Object => Some(Change::AsIn(from.clone())),
         }
     }

@@ -14,11 +14,13 @@ use crate::objects::{Id, Index};
 pub struct Ruling {
     pub hits: Vec<PinHit>,
     pub new: NewPins,
+    /// The authored form of the released document, if the sent one has an index.
+    pub authored: Option<Arc<Index>>,
     /// The document to release instead of the sent one.
     pub kept: Option<Arc<Index>>,
     /// How the released document differs from the newest one, if the two were compared.
     pub changed: Option<Vec<ChangedId>>,
-    /// How the sent document has each stopped flag.
+    /// How the authored document has each stopped flag.
     pub published: Vec<(Id, Published)>,
     /// The stops that stay, although the document has no boolean at their paths.
     pub without_flag: Vec<Arc<Pin>>,

@@ -15,37 +15,32 @@ use crate::stops::Stop;
 pub struct Stops(pub(super) BTreeMap<Id, Arc<Stop>>);
 
 impl Stops {
-    /// The pinned stops that bind this document.
-    pub(super) fn of(document: &Index, pins: &[Numbered]) -> Self {
-        Self(pins.iter().filter_map(|(_, pin)| Some((pin.id.clone(), in_force(&[document], pin)?))).collect())
+    /// The stops that these flags have in a document, pinned or not.
+    pub fn in_document<'a>(document: &Index, ids: impl Iterator<Item = &'a Id>) -> Self {
+        Self(ids.filter_map(|id| Some((id.clone(), Arc::new(Stop::of(document, id)?)))).collect())
     }
 
-    /// The stops of these objects that both documents hold, pinned or not.
-    pub fn shared<'a>(one: &Index, other: &Index, ids: impl Iterator<Item = &'a Id>) -> Self {
-        let shared = |id: &Id| Stop::of(one, id).filter(|stop| stop.holds_in(other, id));
-        Self(ids.filter_map(|id| Some((id.clone(), Arc::new(shared(id)?)))).collect())
-    }
-
-    pub(super) fn over_published(&self, is_published: impl Fn(&Id) -> bool) -> Self {
-        let over = |id, stop: &Arc<Stop>| {
-            if is_published(id) { Arc::new(stop.over_published()) } else { stop.clone() }
+    /// The pinned stops that bind an edit of the `served` document, which may bring the flag of a waiting stop back.
+    pub(super) fn of(served: &Index, edited: &Index, pins: &[Numbered]) -> Self {
+        let stop = |pin: &Pin| {
+            if is_dormant(&[served], pin) { remade(edited, pin) } else { in_force(&[served], pin) }
         };
-        Self(self.0.iter().map(|(id, stop)| (id.clone(), over(id, stop))).collect())
+        Self(pins.iter().filter_map(|(_, pin)| Some((pin.id.clone(), stop(pin)?))).collect())
     }
 
-    pub fn get(&self, id: &str) -> Option<&Arc<Stop>> {
-        self.0.get(id)
+    pub(super) fn get(&self, id: &str) -> Option<&Stop> {
+        self.0.get(id).map(Arc::as_ref)
     }
 
-    /// The document with each stop that it can hold. `None` if that is the document itself.
-    pub fn force(&self, document: &Index) -> Option<Index> {
-        let missing = self.0.iter().filter(|(id, stop)| !stop.holds_in(document, id));
+    /// The served document: the `authored` one with each stop that it can hold. Every write does this last.
+    pub fn force(&self, authored: &Arc<Index>) -> Arc<Index> {
+        let missing = self.0.iter().filter(|(id, stop)| !stop.holds_in(authored, id));
         let changes: Vec<_> = missing.map(|(id, stop)| (id.clone(), Change::Force(stop.clone()))).collect();
         if changes.is_empty() {
-            return None;
+            return authored.clone();
         }
-        let forced = edits::edit(document, &changes).ok().filter(|forced| forced != document.document())?;
-        document.edited(forced).ok()
+        let forced = edits::edit(authored, &changes).ok().filter(|forced| forced != authored.document());
+        forced.and_then(|forced| authored.edited(forced).ok()).map_or_else(|| authored.clone(), Arc::new)
     }
 }
 

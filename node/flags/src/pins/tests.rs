@@ -16,7 +16,6 @@ use meridian_model::mirror::{Mirror, Source};
 use meridian_model::pin::{Cause, Pin, Pinning};
 use meridian_model::{Format, Version};
 
-pub(super) use self::law::planted;
 use super::*;
 use crate::formats;
 use crate::objects::{Index, changed_ids};
@@ -73,7 +72,7 @@ fn pins(cause: Cause, origin: Origin, old: &Index, new: &Index) -> Vec<(u64, Arc
 }
 
 fn effects(writer: &Writer, pins: &[(u64, Arc<Pin>)], served: &Index, next: &Index) -> Vec<Effect> {
-    writer.hits_of_document(pins, &[served], next, None).iter().map(|hit| hit.effect).collect()
+    writer.hits_of_document(pins, &[served], next).iter().map(|hit| hit.effect).collect()
 }
 
 fn disabling() -> Vec<(u64, Arc<Pin>)> {
@@ -177,11 +176,10 @@ fn publish_keeping(
 ) -> (Arc<Index>, Vec<Effect>) {
     let mut writer = Writer { keeps: true, ..writer(Origin::Publish, "bob") };
     writer.pinning.mirror = mirror;
-    let served = [Arc::new(served)];
+    let current = [Forms::plain(Arc::new(served))];
     let write = WholeWrite {
-        served: &served,
-        sent: Some(Arc::new(sent)),
-        restores: 0,
+        current: &current,
+        sent: Some(Forms::plain(Arc::new(sent))),
         makes: None,
         maker: &maker(Origin::Publish, false),
     };

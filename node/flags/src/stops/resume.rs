@@ -1,34 +1,26 @@
 //! Takes a stop out of a flag, which then is as it was published (ADR 0039).
 
-use std::sync::Arc;
-
 use meridian_model::published::Published;
 
 use super::{Stop, disabled, has_marks, lift};
 use crate::json::Node;
-use crate::json::text::{Layout, canonical};
+use crate::json::text::Layout;
 use crate::objects::stop::{has_record, is_stub};
 use crate::objects::{Index, Object, switch};
 
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Resumption {
     pub published: Published,
-    /// The document before the stop. It has the layout of the values that the stop has replaced.
-    pub before: Option<Arc<Index>>,
     /// An operator has disabled the flag, so a boolean that stays off gives false.
     pub is_disabled: bool,
 }
 
 impl Resumption {
     /// It changes nothing.
-    pub const NONE: Self = Self::of(Published::Forced);
-
-    pub const fn of(published: Published) -> Self {
-        Self { published, before: None, is_disabled: false }
-    }
+    pub const NONE: Self = Self { published: Published::Forced, is_disabled: false };
 
     /// `None` deletes the object.
-    pub(crate) fn text(&self, index: &Index, object: &Object, layout: Layout<'_>) -> Option<String> {
+    pub(crate) fn text(self, index: &Index, object: &Object, layout: Layout<'_>) -> Option<String> {
         let stopped = Node::of(index.source(object));
         let is_on = match self.published {
             Published::Forced => return Some(stopped.text().to_owned()),
@@ -38,20 +30,15 @@ impl Resumption {
             Published::Off => false,
         };
         let lifted = lift(object.of_type, stopped, layout);
-        let text = if self.is_disabled && !is_on {
+        Some(if self.is_disabled {
             disabled(object.of_type, Node::of(&lifted), layout)
         } else {
             switch::set(object.of_type, Node::of(&lifted), is_on, layout)
-        };
-        if !has_record(stopped) {
-            return Some(text);
-        }
-        let before = self.before.as_ref().and_then(|before| Some(before.source(before.get(&object.id)?)));
-        Some(before.filter(|before| canonical(before) == canonical(&text)).map_or(text, str::to_owned))
+        })
     }
 }
 
-/// How a document that the leader has not changed has the flag of this stop.
+/// How an authored document has the flag of this stop.
 pub fn published_in(index: &Index, id: &str, stop: Option<&Stop>) -> Published {
     let Some(object) = index.get(id) else { return Published::Absent };
     let node = Node::of(index.source(object));
@@ -60,7 +47,7 @@ pub fn published_in(index: &Index, id: &str, stop: Option<&Stop>) -> Published {
         _ if is_stub(node) => Published::Absent,
         _ if has_marks && stop.is_some_and(|stop| stop.holds_in(index, id)) => Published::Forced,
         // The stop replaces another one, whose rules must not come back.
-        _ if has_record(node) || has_marks && stop.is_none_or(|stop| !stop.meets_published) => Published::Off,
+        _ if has_record(node) || has_marks && stop.is_none() => Published::Off,
         Some(false) => Published::Off,
         Some(true) | None => Published::On,
     }

@@ -92,6 +92,8 @@ const COMMANDS_SINCE_0_2_0: &[(&str, i32)] = &[
     ("flag history maps/live cart", 0),
     ("flag list maps/live", 0),
     ("pin list maps/live", 0),
+    ("flag resume maps/live cart --now --reason why", 0),
+    ("flag disable maps/live cart --now --reason why", 0),
     ("pin remove maps/live cart --reason why", 0),
     ("rollout policy set checked --stages r1:1h --require errors", 0),
     ("rollout policy list", 0),
@@ -130,6 +132,8 @@ const COMMANDS_SINCE_0_3_0: &[(&str, i32)] = &[
     ("publish maps/stopped {dir}/flags.json --format flagd", 0),
     ("pin list maps/stopped", 0),
     ("status", 0),
+    ("flag resume maps/stopped cart", 0),
+    ("flag disable maps/stopped cart", 0),
     ("flag enable maps/stopped cart", 0),
 ];
 

@@ -59,7 +59,7 @@ def checks(language, binary, seeds, count):
         logs.append(start(agent))
         all_see(stopped, "outage")
         cluster.restart()
-        cluster.meridian("flag", "enable", ENVIRONMENT, "checkout")
+        cluster.meridian("flag", "resume", ENVIRONMENT, "checkout")
         all_see(changed, "change after the outage")
 
         cluster.meridian("rollout", "policy", "set", "staged", "--stages", "solo", "--bake", "10s", "--force")

@@ -49,8 +49,8 @@ pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
         it.publish(&["cart", "banner"]);
         it.assert_stopped(edge);
 
-        it.run("flag enable {at} cart").ok();
-        assert_eq!(it.served(edge), it.document(&["cart", "banner"]), "the lift gives the newest rules");
+        it.run("flag resume {at} cart").ok();
+        assert_eq!(it.served(edge), it.document(&["cart", "banner"]), "the resume gives the newest rules");
 
         it.stop();
         it.publish(&["cart", "banner", "footer"]);

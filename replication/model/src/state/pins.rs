@@ -3,7 +3,7 @@
 use std::ops::Bound;
 use std::sync::Arc;
 
-use meridian_proto::formats::LIST_PINS_STATE_VERSION;
+use meridian_proto::formats::{LASTING_STOPS_STATE_VERSION, LIST_PINS_STATE_VERSION};
 
 use super::{Changes, Directory, State};
 use crate::audit::action;
@@ -128,9 +128,10 @@ impl State {
         if let Some(word) = words.iter().find(|word| !is_pinned(word)) {
             return Err(Refusal::NotPinned { environment: at.to_string(), name: beginning_of(word) });
         }
-        for number in
-            self.numbers_of_pins(at, |pin| words.is_empty() || words.iter().any(|word| names(word, &pin.id)))
-        {
+        // The leader refuses to remove a stop, but one may have come since it looked.
+        let spares_stops = self.directory.state_version() >= LASTING_STOPS_STATE_VERSION;
+        let is_named = |pin: &Pin| words.is_empty() || words.iter().any(|word| names(word, &pin.id));
+        for number in self.numbers_of_pins(at, |pin| is_named(pin) && !(spares_stops && pin.stop.is_some())) {
             self.end_pin(at, number, "an operator removed it", changes);
         }
         Ok(())

@@ -6,6 +6,7 @@ use std::time::Duration;
 use meridian_model::bounds::{MAX_PINS, MAX_RELEASES, MIN_KEPT_RELEASES};
 use meridian_model::command::{Amendment, PendingChange};
 use meridian_model::mirror::MirrorChange;
+use meridian_model::pin;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Mutation};
 use meridian_proto::admin_v2 as pb;
@@ -14,6 +15,8 @@ use meridian_proto::admin_v2::{
 };
 use meridian_serve::grpc::lookup;
 use tonic::Status;
+
+use crate::writes::{Conflict, WriteError};
 
 use super::{mirrors, queue, wire, write};
 use crate::admin::caller::Caller;
@@ -85,7 +88,13 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
         Some(Given::PassRamp(pb::PassRamp { number, steps_done, has_baked, .. })) => {
             Amendment::Pending(PendingChange::Pass { number, steps_done, has_baked })
         }
-        Some(Given::RemovePins(selection)) => Amendment::RemovePins(names(selection)?),
+        Some(Given::RemovePins(selection)) => {
+            let words = names(selection)?;
+            if decided.is_none() {
+                must_spare_stops(&caller.view()?.directory, &at, &words)?;
+            }
+            Amendment::RemovePins(words)
+        }
         Some(Given::RemoveQueued(selection)) => {
             Amendment::RemoveQueued(queue::removal(caller, &at, names(selection)?)?)
         }
@@ -115,6 +124,17 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
     response.environment = Some(with_details(&caller.view()?.directory, &at));
     response.revision = revision;
     Ok(response)
+}
+
+/// No words stand for all pins.
+fn must_spare_stops(directory: &Directory, at: &EnvironmentRef, words: &[String]) -> Result<(), WriteError> {
+    let mut stops = directory.listed_pins(at).filter(|pin| pin.stop.is_some());
+    match stops.find(|stop| words.is_empty() || words.iter().any(|word| pin::names(word, &stop.id))) {
+        Some(stop) => {
+            Err(Conflict::Stopped { at: at.clone(), stop: stop.clone(), by: "Removing its pin" }.into())
+        }
+        None => Ok(()),
+    }
 }
 
 /// Lists those of the environments that have a source, pins, a queue, a setting or a lock.

@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_flags::objects::{Id, REST};
-use meridian_flags::pins::lifted;
 use meridian_flags::{formats, rules};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Release, Role};
@@ -22,7 +21,7 @@ use tonic::Status;
 use super::changes::Changes;
 use super::{environments, history};
 use crate::admin::caller::Caller;
-use crate::admin::objects::{await_version, index, mark_elsewhere, stored_document};
+use crate::admin::objects::{authored, await_version, index, mark_elsewhere, show_authored, stored_document};
 use crate::admin::releases::find_release;
 use crate::admin::v2::compare;
 use crate::{status, wire};
@@ -86,12 +85,13 @@ pub(super) async fn compare_objects(
         }
     };
     let from = index(caller, &source).await?;
-    let pins: Vec<_> =
-        caller.view()?.directory.pins(&to_at).map(|(number, pin)| (number, pin.clone())).collect();
+    let below_stops = match &destination {
+        Some(release) if !request.ids.is_empty() => authored(caller, &to_at, release).await?,
+        _ => None,
+    };
     let version = destination.map_or(0, |release| release.version);
     let compare = move || {
-        let published = lifted(&to, version, if request.ids.is_empty() { &[] } else { &pins })?;
-        compare::compare(&from, &to, &published, &request.ids, request.active)
+        compare::compare(&from, &to, below_stops.as_ref().unwrap_or(&to), &request.ids, request.active)
     };
     let mut response = caller.access().objects.work(compare).await??;
     response.source_version = source.version;
@@ -118,7 +118,8 @@ async fn describe_release(
     let objects = &caller.access().objects;
     let index = index(caller, &release).await?;
     let time = if request.search.is_empty() { COMPARING_TIME } else { COMPARING_TIME_OF_SEARCH };
-    let (mut response, last) = if request.id.is_empty() {
+    let is_one = !request.id.is_empty();
+    let (mut response, last) = if !is_one {
         objects.count(Query::List, Source::Made);
         let rows = objects.rows(at, &release, index.clone()).await?;
         let has = |id: &str| id != REST && index.get(id).is_some();
@@ -142,6 +143,9 @@ async fn describe_release(
     let listed = response.base.get_or_insert_default();
     listed.release = Some(wire::release(&release));
     listed.regions = mark_elsewhere(caller, at, &release, &mut listed.objects).await?;
+    if is_one {
+        show_authored(caller, at, &release, &mut listed.objects).await?;
+    }
     for (object, additions) in listed.objects.iter().zip(&mut response.additions) {
         let fault = review.as_ref().and_then(|review| review.fault(&object.id));
         additions.fault = fault.map(|fault| fault.message.clone()).unwrap_or_default();

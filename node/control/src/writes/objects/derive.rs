@@ -1,22 +1,19 @@
 //! Derives the documents of a change of objects from those of releases.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_flags::edits::{Change, Rewording};
 use meridian_flags::formats::{self, Options};
 use meridian_flags::objects::{Id, Index, ObjectError};
-use meridian_flags::pins::{Layer, lifted, only_stops, stop_of};
-use meridian_flags::stops::{Resumption, differs_only_in_switch};
-use meridian_model::facts::Origin;
-use meridian_model::pin::Numbered;
+use meridian_flags::pins::{self, Forms, stop_of};
+use meridian_flags::stops::{Resumption, with_ended_stop};
+use meridian_model::pin::{Numbered, Pin};
 use meridian_model::published::{Publication, flag_hash};
-use meridian_model::queue::{Intent, ObjectChange, is_deletion};
-use meridian_model::{Format, Release, Shown, Version};
-use meridian_proto::text::utc;
-use meridian_replication::failpoint::planted;
-use serde_json::Value;
+use meridian_model::queue::{Intent, ObjectChange};
+use meridian_model::{Format, Release, Version};
 
+use super::conflicts::{is_untested, must_be_unchanged};
 use super::counterparts::in_each_version;
 use super::needed_values;
 use super::resumes::Resumes;
@@ -50,6 +47,8 @@ pub(in crate::writes) struct Derived {
     pub(in crate::writes) changes: Vec<ObjectChange>,
     /// The id of each of the `changes`.
     pub(in crate::writes) ids: Vec<Id>,
+    /// The flags whose stops end, if they have any.
+    pub(super) ending: BTreeSet<Id>,
     /// The resumed flags that stay stopped in the settled document.
     pub(super) waiting: Vec<Id>,
     /// The resumed flags that no write has changed since their stop.
@@ -65,41 +64,43 @@ pub(super) async fn derive(
 ) -> Result<Derived, WriteError> {
     let Attempt { directory, documents, .. } = *attempt;
     let at = &attempt.write.at;
-    let writer = attempt.pins().writer(Origin::Objects);
     let pins = attempt.pins().all();
-    // A mirror copies its source's switch, and chooses no value.
-    let forces = attempt.write.options.mirror.is_none();
-    // A reconciliation copies a switch too.
-    let disables = forces && bases.lost.is_none();
+    let is_mirror = attempt.write.options.mirror.is_some();
+    // A mirror and a reconciliation copy a switch as it is.
+    let disables = !is_mirror && bases.lost.is_none();
+    let deletion_ends_stop = !is_mirror && !bases.is_queued && attempt.queued.is_empty();
     let rules = StopRules::of(attempt);
     let lost = bases.lost.cloned();
-    let newest = match (documents.base_index(bases.newest).await?, format) {
-        (Some(index), Some(format)) if format != index.format() => {
-            let text = format!("{at} has the format {}, not {format}: leave the format out", index.format());
+    let forms = async |release: Option<&Arc<Release>>| match release {
+        Some(release) => attempt.pins().forms(release).await.map(Some),
+        None => Ok(None),
+    };
+    let newest = match (forms(bases.newest).await?, format) {
+        (Some(Forms { served, .. }), Some(format)) if format != served.format() => {
+            let text = format!("{at} has the format {}, not {format}: leave the format out", served.format());
             return Err(WriteError::Invalid(text));
         }
-        (Some(index), _) => index,
-        (None, Some(format)) => Arc::new(formats::empty_index(format)),
+        (Some(newest), _) => newest,
+        (None, Some(format)) => Forms::plain(Arc::new(formats::empty_index(format))),
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
-    let settled = documents.base_index(bases.settled).await?;
-    let served: Vec<_> = settled.iter().chain([&newest]).cloned().collect();
+    let settled = forms(bases.settled).await?;
+    let served: Vec<_> = settled.iter().chain([&newest]).map(|it| it.served.clone()).collect();
     let has_flags = served.iter().any(|document| !document.format().is_opaque());
     // A stop outlasts the change to a text, so it needs its resume.
     let fits_text =
         |it: &NamedChange| it.change == ObjectChange::Resume || has_flags && it.change.is_switch();
-    if newest.format().is_opaque() && !changes.iter().all(fits_text) {
+    if newest.served.format().is_opaque() && !changes.iter().all(fits_text) {
         return Err(WriteError::Invalid(format!(
             "a text has no flags or objects: publish the whole file, or go back with `meridian rollback {at}`"
         )));
     }
     let changes = in_each_version(attempt, changes, served).await?;
-    let compared =
-        documents.base_index(bases.compared.and_then(|version| directory.release(at, version))).await?;
+    let compared = forms(bases.compared.and_then(|version| directory.release(at, version))).await?;
     let mut old = BTreeMap::new();
     for version in old_versions(&changes) {
         let release = directory.find_release(at, version)?;
-        old.extend(documents.base_index(Some(&release)).await?.map(|index| (version, index)));
+        old.insert(version, attempt.pins().restored_forms(&release).await?.authored);
     }
     let resumes = Resumes::of(attempt, &changes, &pins).await?;
     let [newest_version, settled_version] =
@@ -107,8 +108,6 @@ pub(super) async fn derive(
     let is_queued = bases.is_queued;
     let has_two_groups =
         !is_queued && directory.running_rollout(at).is_some_and(|running| !running.is_last_stage());
-    // The queue sets this for its own check.
-    let read_version = if attempt.queued.is_empty() { bases.compared } else { None };
     let [newest_name, settled_name] =
         bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
             [
@@ -128,23 +127,14 @@ pub(super) async fn derive(
     // This future is dropped when the client leaves or its deadline passes.
     let waiting = Arc::new(());
     let call = Arc::downgrade(&waiting);
+    let environment = at.clone();
     let derived = documents
         .run(move || {
             // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
-            let known: Vec<&Index> = [&newest]
-                .into_iter()
-                .chain(&settled)
-                .chain(&compared)
-                .chain(&lost)
-                .map(Arc::as_ref)
-                .collect();
-            let refused = |error| WriteError::Object { error, document: String::new() };
+            let versions = || [&newest].into_iter().chain(&settled).chain(&compared);
+            let known = versions().map(|it| &it.authored).chain(versions().map(|it| &it.served)).chain(&lost);
+            let known: Vec<&Index> = known.map(Arc::as_ref).collect();
             let asked: Vec<_> = changes.iter().map(|named| named.change.clone()).collect();
-            let mut staying = if planted("stops-skip-edits") { Vec::new() } else { only_stops(&pins) };
-            staying.retain(|(_, pin)| !writer.overrides(pin));
-            for (version, document) in &mut old {
-                *document = lifted(document, *version, &staying).map_err(refused)?;
-            }
             let changes = changes.into_iter().map(|named| {
                 let stopped = resumes.id_of(&named);
                 match (resolve_one(named, &known, &old), stopped) {
@@ -156,19 +146,32 @@ pub(super) async fn derive(
                         Err(WriteError::Object { error, document: restored.clone() })
                     }
                     (Ok((id, Change::Switch(false))), _) if disables => Ok((id, Change::Disable)),
-                    (resolved, _) => resolved.map_err(refused),
+                    (resolved, _) => Ok(resolved?),
                 }
             });
             let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
-            let served: Vec<_> = settled.iter().chain([&newest]).map(Arc::as_ref).collect();
+            let served: Vec<_> = settled.iter().chain([&newest]).map(|it| &*it.served).collect();
             rules.choose_values(&mut changes, &asked, &served, lost.as_deref(), &pins)?;
-            for ((id, _), asked) in changes.iter().zip(&asked) {
-                if asked.intent().lifts() || asked.intent() == Intent::Stop && forces {
-                    staying.retain(|(_, pin)| pin.id != *id);
-                }
-            }
+            let ending = changes.iter().zip(&asked).filter(|(_, asked)| {
+                asked.intent() == Intent::Resume || asked.intent() == Intent::Delete && deletion_ends_stop
+            });
+            let ending: BTreeSet<_> = ending.map(|((id, _), _)| id.clone()).collect();
             if let Some(version) = based_on {
-                must_be_unchanged(&changes, version, compared.as_deref(), &newest, &later, is_automatic)?;
+                // Nobody ends a stop unseen. A ramp must not raise a share below one, because the resume would serve that.
+                let is_stopped_since = |id: &Id| {
+                    (is_automatic || ending.contains(id))
+                        && stop_of(&pins, id).is_some_and(|pin| pin.version > version)
+                };
+                let then = compared.as_ref().map(|it| &*it.authored);
+                must_be_unchanged(
+                    &changes,
+                    version,
+                    then,
+                    &newest.authored,
+                    &later,
+                    is_automatic,
+                    is_stopped_since,
+                )?;
             }
             let suspects = changes
                 .iter()
@@ -177,8 +180,8 @@ pub(super) async fn derive(
             let mut until_cancelled =
                 suspects.map(|(change, _)| change).take_while(|_| call.strong_count() > 0);
             if let Some(settled) = &settled
-                && let Some((id, _)) =
-                    until_cancelled.find(|(id, change)| is_untested(id, change, &newest, settled))
+                && let Some((id, _)) = until_cancelled
+                    .find(|(id, change)| is_untested(id, change, &newest.authored, &settled.authored))
             {
                 return Err(Conflict::UntestedObject(id.clone()).into());
             }
@@ -187,71 +190,51 @@ pub(super) async fn derive(
                 id_lists: &id_lists,
                 is_cancelled: &|| call.strong_count() == 0,
             };
-            let is_in_newest = |id: &Id| served.last().is_some_and(|newest| newest.get(id).is_some());
-            let edit = |served: &Arc<Index>,
-                        version,
-                        document: &String,
-                        staying: &[Numbered],
-                        resume: &dyn Fn(&Id) -> Change| {
-                let changes: Vec<_> = changes
-                    .iter()
-                    .map(|(id, change)| match change {
-                        Change::Resume(_) => (id.clone(), resume(id)),
-                        // A flag that only the running rollout has must reach no other region.
-                        Change::Force(_) if served.get(id).is_none() && is_in_newest(id) => {
-                            (id.clone(), Change::Resume(Resumption::NONE))
+            let edit = |old: &Forms, document: &String, ends: &dyn Fn(&Pin) -> bool| {
+                let own = changes.iter().filter_map(|(id, change)| {
+                    let change = match change {
+                        Change::Resume(_) if stop_of(&pins, id).is_some_and(|pin| !ends(pin)) => return None,
+                        Change::Resume(_) => {
+                            resumes.edit(id, &old.authored).unwrap_or_else(|| change.clone())
                         }
-                        _ => (id.clone(), change.clone()),
-                    })
-                    .collect();
-                let layer = Layer { served, version, pins: &pins, staying, based_on: read_version };
-                let edited = Edited::new(&layer, &changes, options);
-                let edited =
-                    edited.and_then(|edited| refuse_unreadable_values(&edited, &changes).map(|()| edited));
-                edited.map_err(|error| WriteError::Object { error, document: document.clone() })
+                        // A flag that only the running rollout has must reach no other region.
+                        Change::Force(_)
+                            if old.served.get(id).is_none() && newest.served.get(id).is_some() =>
+                        {
+                            return None;
+                        }
+                        _ => change.clone(),
+                    };
+                    Some((id.clone(), change))
+                });
+                let own: Vec<_> = own.collect();
+                let refused = |error| WriteError::Object { error, document: document.clone() };
+                let edited = Edited::new(old, pins::edit(old, &pins, ends, &own, options).map_err(refused)?);
+                refuse_unreadable_values(&edited, &own).map_err(refused)?;
+                let whole = own.iter().filter(|(_, it)| matches!(it, Change::Put(_))).map(|(id, _)| id);
+                match with_ended_stop(&old.served, &edited.new_authored, whole, &pins) {
+                    Some(id) => Err(Conflict::EndedStop { at: environment.clone(), id: id.clone() }.into()),
+                    None => Ok::<_, WriteError>(edited),
+                }
             };
-            // The running rollout has ended the other stops in its own document.
-            let lasting: Vec<_> =
-                staying.iter().filter(|(_, pin)| pin.ends_with.is_none()).cloned().collect();
-            let newest = edit(&newest, newest_version, &newest_name, &lasting, &|id| {
-                resumes.change(id, newest_version, &newest)
-            })?;
-            let edit_settled = |settled: &Arc<Index>, waiting: &[Id]| {
-                edit(settled, settled_version, &settled_name, &staying, &|id| {
-                    if waiting.contains(id) {
-                        Change::Resume(Resumption::NONE)
-                    } else {
-                        resumes.change(id, settled_version, settled)
-                    }
-                })
-            };
-            let mut settled = settled.as_ref().map(|settled| edit_settled(settled, &[])).transpose()?;
-            let waiting =
-                settled.as_ref().map_or_else(Vec::new, |it| resumes.waiting(&it.old, &it.new, &newest.new));
-            if let Some(settled) = &mut settled
-                && !waiting.is_empty()
-            {
-                *settled = edit_settled(&settled.old, &waiting)?;
-            }
-            // The log knows the other flags, unless a second release comes in between.
-            let news = newest.published.iter().filter(|(id, published)| {
-                let recorded = stop_of(&staying, id).and_then(|pin| pin.published_at(newest_version));
-                settled.is_some() || recorded != Some(**published)
-            });
-            let publications: Vec<_> = news
-                .map(|(id, published)| Publication {
-                    flag: flag_hash(id),
-                    settled: settled.as_ref().and_then(|settled| settled.published.get(id).copied()),
-                    newest: *published,
-                })
-                .collect();
+            let waiting = settled.as_ref().map_or_else(Vec::new, |settled| resumes.waiting(settled, &newest));
+            // The running rollout has ended some stops in its own document.
+            let ends_in_newest = |pin: &Pin| ending.contains(&pin.id) || pin.ends_with.is_some();
+            let ends_in_settled = |pin: &Pin| ending.contains(&pin.id) && !waiting.contains(&pin.id);
+            let newest = edit(&newest, &newest_name, &ends_in_newest)?;
+            let settled = settled.as_ref().map(|it| edit(it, &settled_name, &ends_in_settled)).transpose()?;
+            let publications = publications(
+                &pins,
+                (newest_version, &newest),
+                settled.as_ref().map(|it| (settled_version, it)),
+            );
             let ids: Vec<_> = changes.iter().map(|(id, _)| id.clone()).collect();
             let mut draft = Draft::new(newest, settled, &ids);
             draft.explain(is_dry_run, has_two_groups);
             keys.review(&mut draft);
             rules.must_take_effect(&draft, &changes, &asked)?;
             let uncorrected = resumes.uncorrected(&draft.newest.new);
-            Ok(Derived { draft, ids, changes: asked, waiting, uncorrected, publications })
+            Ok(Derived { draft, ids, changes: asked, ending, waiting, uncorrected, publications })
         })
         .await;
     match derived {
@@ -261,6 +244,28 @@ pub(super) async fn derive(
         }
         derived => derived,
     }
+}
+
+/// How the new releases have the stopped flags. Each document comes with the version that it replaces.
+fn publications(
+    pins: &[Numbered],
+    newest: (Version, &Edited),
+    settled: Option<(Version, &Edited)>,
+) -> Vec<Publication> {
+    let published = |(version, edited): (Version, &Edited), id: &Id| {
+        edited.published.get(id).copied().or_else(|| stop_of(pins, id)?.published_at(version))
+    };
+    let mut ids: BTreeSet<_> = newest.1.published.keys().collect();
+    // The log knows the other flags, unless a second release comes in between.
+    if let Some((_, settled)) = settled {
+        ids.extend(settled.published.keys());
+        ids.extend(pins.iter().filter(|(_, pin)| pin.stop.is_some()).map(|(_, pin)| &pin.id));
+    }
+    let publication = |id: &Id| {
+        let settled = settled.and_then(|settled| published(settled, id));
+        Some(Publication { flag: flag_hash(id), settled, newest: published(newest, id)? })
+    };
+    ids.into_iter().filter_map(publication).collect()
 }
 
 /// The newest of the `known` documents is the first. `old` has the versions that objects are taken from.
@@ -289,80 +294,4 @@ fn resolve_one(
         ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
     };
     Ok((change.resolve(&name, known)?, change))
-}
-
-/// Refuses if an object differs from the version that the change is based on. `then` is `None` if that is not kept.
-fn must_be_unchanged(
-    changes: &[(Id, Change)],
-    based_on: Version,
-    then: Option<&Index>,
-    newest: &Index,
-    later: &[Arc<Release>],
-    is_automatic: bool,
-) -> Result<(), Conflict> {
-    let conflicts = changes.iter().filter_map(|(id, change)| {
-        let problem = match (change, then) {
-            (Change::Stop | Change::Force(_), _) => return None,
-            (_, None) => format!("cannot be compared with version {based_on}, which is not in the history"),
-            (_, Some(then)) if !then.differs(newest, id) => return None,
-            // A ramp must not raise a share below a new stop, because the resume would serve that.
-            (Change::Reword(edit), Some(then))
-                if !is_automatic && edit.active != Some(true) && differs_only_in_switch(then, newest, id) =>
-            {
-                return None;
-            }
-            (_, Some(_)) => {
-                format!("changed after version {based_on}{}", culprit(id, later).unwrap_or_default())
-            }
-        };
-        Some((id.clone(), problem))
-    });
-    let conflicts: Vec<_> = conflicts.collect();
-    if conflicts.is_empty() { Ok(()) } else { Err(Conflict::Objects(conflicts)) }
-}
-
-/// Who changed an object last, when and why. Absent if the releases do not tell.
-fn culprit(id: &str, later: &[Arc<Release>]) -> Option<String> {
-    let has = |release: &Release| {
-        let changed = release.provenance.changed.as_ref()?;
-        let is_named = changed.first.iter().any(|changed| *changed.id == *id);
-        (is_named || changed.is_complete()).then_some(is_named)
-    };
-    let mut suspects = later.iter().rev().filter(|release| has(release) != Some(false));
-    let release = suspects.next().filter(|newest| has(newest).is_some() || suspects.next().is_none())?;
-    let (message, reason) = (&release.message, &release.provenance.reason);
-    let is_repeated =
-        message.strip_suffix(&**reason).is_some_and(|rest| rest.is_empty() || rest.ends_with(": "));
-    let why =
-        [message, reason].into_iter().take(if is_repeated { 1 } else { 2 }).filter(|text| !text.is_empty());
-    let why: String = why.map(|text| format!(": {}", Shown(text))).collect();
-    Some(format!(", in version {} by {} at {}{why}", release.version, release.author, utc(release.time_ms)))
-}
-
-/// Whether a change may carry text of the document that is being rolled out into all regions.
-fn is_untested(id: &str, change: &Change, newest: &Index, settled: &Index) -> bool {
-    let value = |index: &Index| serde_json::from_str::<Value>(&index.text(index.get(id)?)).ok();
-    match change {
-        _ if !settled.differs(newest, id) => false,
-        Change::Put(json) => !is_deletion(json),
-        Change::AsIn(then) => then.differs(settled, id),
-        Change::Reword(_) => true,
-        Change::Merge(json) => match (serde_json::from_slice(json), value(newest), value(settled)) {
-            (Ok(patch), Some(newest), Some(settled)) => replaces_changed_list(&patch, &newest, &settled),
-            _ => false,
-        },
-        Change::Switch(_) | Change::Disable | Change::Stop | Change::Force(_) => false,
-        Change::Resume(_) | Change::Delete => false,
-    }
-}
-
-/// A merge replaces a list, such as `rules`, as a whole.
-fn replaces_changed_list(patch: &Value, newest: &Value, settled: &Value) -> bool {
-    match patch {
-        Value::Array(items) => !items.is_empty() && newest != settled && patch != settled,
-        Value::Object(members) => {
-            members.iter().any(|(key, patch)| replaces_changed_list(patch, &newest[key], &settled[key]))
-        }
-        Value::Null | Value::Bool(_) | Value::Number(_) | Value::String(_) => false,
-    }
 }

@@ -6,11 +6,13 @@ use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, Index, SafeValue, differs_in_value};
 use meridian_flags::stop_values::{Doubt, default_value};
 use meridian_flags::stops::Stop;
-use meridian_model::{Shown, Version};
+use meridian_model::{Role, Shown, Version};
 
 use super::stops::may_name_any_value;
 use crate::writes::attempt::Attempt;
 use crate::writes::error::{as_argument, stop_command};
+use crate::writes::flag_rollback::{LastChange, undoable_change};
+use crate::writes::{Author, approvals};
 
 /// A refusal waits no longer for the history.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -43,12 +45,17 @@ pub(super) async fn ways_forward(
         let Some(newest) = served.iter().rfind(|document| document.get(id).is_some()) else { continue };
         let earlier = tokio::time::timeout_at(deadline, Box::pin(earlier(attempt, id, newest))).await;
         let earlier = earlier.ok().flatten();
-        let ways = if may_name_any_value(attempt) {
-            stops(attempt, id, *doubt, newest, earlier)
+        let is_rolling_out =
+            matches!(&served[..], [settled, newest] if differs_in_value(settled, newest, id));
+        let undo = if is_rolling_out {
+            Some(format!("`meridian rollback {at}` aborts the rollout that changes it"))
         } else {
-            let is_rolling_out =
-                matches!(&served[..], [settled, newest] if differs_in_value(settled, newest, id));
-            ways_within_policy(attempt, id, *doubt, is_rolling_out, earlier)
+            tokio::time::timeout_at(deadline, Box::pin(undo(attempt, id))).await.ok().flatten()
+        };
+        let ways = if may_name_any_value(attempt) && (!needs_approval(attempt) || is_admin(attempt)) {
+            stops(attempt, id, *doubt, newest, earlier).into_iter().chain(undo).collect()
+        } else {
+            ways_without_value(attempt, id, *doubt, undo, earlier)
         };
         findings
             .extend(ways.into_iter().map(|way| Finding::error(rule::STOP_VALUE_NEEDED, way).at(Shown(id))));
@@ -68,8 +75,11 @@ fn stops(
     newest: &Index,
     earlier: Option<Earlier>,
 ) -> Vec<String> {
-    let way =
-        |word: Option<&str>, effect: &str| format!("{} {effect}", stop_command(&attempt.write.at, id, word));
+    // With a reason, an admin needs no second person.
+    let reason = if needs_approval(attempt) { " --reason TEXT" } else { "" };
+    let way = |word: Option<&str>, effect: &str| {
+        format!("{}{reason}` {effect}", stop_command(&attempt.write.at, id, word).trim_end_matches('`'))
+    };
     match doubt {
         Doubt::Inverted => vec![
             way(Some("true"), "turns it on for all users, which stops what it guards"),
@@ -93,33 +103,57 @@ fn stops(
     }
 }
 
-/// For a token that may not skip the stages, and so cannot name a value.
-fn ways_within_policy(
+/// The rollback of the flag's last change, if that was made in the last day and this token may undo it.
+async fn undo(attempt: &Attempt<'_>, id: &Id) -> Option<String> {
+    let LastChange { release, old, new, .. } = undoable_change(attempt, id).await.ok()?;
+    // Undoing a mitigation is a launch, which is not what the operator has asked for.
+    if !approvals::is_recent(attempt, release.time_ms) || approvals::is_mitigation(&old, &new, id) {
+        return None;
+    }
+    let gives = default_value(&old, id).map(|value| format!(", and gives {} by default", Shown(&value.json)));
+    Some(format!(
+        "`meridian flag rollback {} {}` undoes its change in version {} in all regions{}",
+        attempt.write.at,
+        as_argument(id),
+        release.version,
+        gives.unwrap_or_default()
+    ))
+}
+
+fn needs_approval(attempt: &Attempt<'_>) -> bool {
+    attempt.directory.needs_approvals(&attempt.write.at) && approvals::exemption(attempt).is_none()
+}
+
+fn is_admin(attempt: &Attempt<'_>) -> bool {
+    matches!(&attempt.sender.author, Author::Operator(it) if it.token().may_in(Role::Admin, &attempt.write.at))
+}
+
+/// For a token that cannot name a value, because it may not skip the stages or needs a second person.
+fn ways_without_value(
     attempt: &Attempt<'_>,
     id: &Id,
     doubt: Doubt,
-    is_rolling_out: bool,
+    undo: Option<String>,
     earlier: Option<Earlier>,
 ) -> Vec<String> {
-    let Attempt { directory, write, .. } = attempt;
-    let at = &write.at;
-    let is_busy = directory.running_rollout(at).is_some();
-    let queue = if is_busy { " --queue" } else { "" };
-    let back = match earlier {
-        _ if is_rolling_out => Some(format!("`meridian rollback {at}` aborts the rollout that changes it")),
-        Some(Earlier { changed_in, .. }) if changed_in == directory.head(at) && !is_busy => Some(format!(
-            "`meridian rollback {at}` undoes version {changed_in}, which changed it, in all regions"
-        )),
-        Some(Earlier { changed_in, version, .. }) => Some(format!(
-            "`meridian flag rollback {at} {} --to {version}{queue}` undoes its change in version {changed_in}, stage by stage",
-            as_argument(id)
-        )),
-        None => None,
+    let at = &attempt.write.at;
+    let id = as_argument(id);
+    let (queue, how, who) = match attempt.directory.running_rollout(at) {
+        _ if needs_approval(attempt) => {
+            (" --queue", "once a colleague approves it", "an admin with --reason")
+        }
+        Some(_) => (" --queue", "stage by stage", "a token that may skip the stages"),
+        None => ("", "stage by stage", "a token that may skip the stages"),
     };
+    let back = undo.or_else(|| {
+        let Earlier { changed_in, version, .. } = earlier?;
+        Some(format!(
+            "`meridian flag rollback {at} {id} --to {version}{queue}` undoes its change in version {changed_in}, {how}"
+        ))
+    });
     let (command, state) = if doubt == Doubt::NotBoolean { ("disable", "off") } else { ("enable", "on") };
     let switch = format!(
-        "`meridian flag {command} {at} {}{queue}` turns it {state} stage by stage; only a token that may skip the stages can name a value",
-        as_argument(id)
+        "`meridian flag {command} {at} {id}{queue}` turns it {state} {how}; only {who} can name a value"
     );
     back.into_iter().chain([switch]).collect()
 }

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::{Index, edit_between};
-use meridian_flags::pins::{Named, NewPins, Step, Write, judge};
+use meridian_flags::pins::{Named, NewPins, ObjectsWrite, Step, Write, judge};
 use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin, TakenStep};
-use meridian_model::queue::ObjectChange;
+use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange};
 use meridian_replication::platform::offload;
 
 use super::stops::{describe_stops, must_be_pinned};
@@ -28,9 +28,9 @@ pub(super) async fn object_facts(
     let mut facts = pins.facts(origin);
     let changed = draft.positions.iter().filter_map(|position| {
         let id = &ids[*position];
-        let edited = draft.documents().filter(|edited| edited.old.differs(&edited.new, id)).last()?;
-        let id = edited.new.owner(id).or_else(|| edited.old.owner(id)).unwrap_or_else(|| id.clone());
-        Some(ChangedId { edit: edit_between(&edited.old, &edited.new, &id), id })
+        let (old, new) = draft.documents().filter_map(|edited| edited.sides(id)).last()?;
+        let id = new.owner(id).or_else(|| old.owner(id)).unwrap_or_else(|| id.clone());
+        Some(ChangedId { edit: edit_between(old, new, &id), id })
     });
     let mut seen = BTreeSet::new();
     let changed = changed.filter(|changed| seen.insert(changed.id.clone()));
@@ -61,10 +61,16 @@ pub(super) async fn object_facts(
         .map(|(id, change)| {
             let maker = queued.get(id).map_or_else(|| own.clone(), |change| queue::maker(change));
             let is_rollback = matches!(change, ObjectChange::AsInVersion(_));
+            let intent = match change {
+                // A flag that is created off has no users yet, so there is nothing to stop.
+                ObjectChange::Edit(Edit { kind: EditKind::Create, active: Some(false), .. }) => Intent::Off,
+                change => change.intent(),
+            };
             Named {
                 id: id.clone(),
-                intent: change.intent(),
+                intent,
                 is_rollback,
+                ends_stop: derived.ending.contains(id),
                 is_switch: change.is_switch(),
                 maker,
             }
@@ -72,12 +78,17 @@ pub(super) async fn object_facts(
         .collect();
     let writer = pins.writer(origin);
     let all = pins.all();
-    let documents: Vec<[Arc<Index>; 2]> =
-        draft.documents().map(|it| [it.old.clone(), it.new.clone()]).collect();
+    let documents = draft.documents().map(|it| [&it.old_authored, &it.new_authored, &it.old, &it.new]);
+    let documents: Vec<[Arc<Index>; 4]> = documents.map(|forms| forms.map(Arc::clone)).collect();
     // It takes no turn, because a kill switch has waited for one already, and this work is smaller than that.
     let ruling = offload(move || {
-        let steps: Vec<_> = documents.iter().map(|[old, new]| Step { old, new }).collect();
-        judge(&writer, &all, Write::Objects { steps: &steps, named: &named })
+        let authored: Vec<_> = documents.iter().map(|[old, new, ..]| Step { old, new }).collect();
+        let served: Vec<_> = documents.iter().map(|[.., old, new]| Step { old, new }).collect();
+        judge(
+            &writer,
+            &all,
+            Write::Objects(ObjectsWrite { authored: &authored, served: &served, named: &named }),
+        )
     });
     let mut ruling = ruling.await.map_err(|_| WriteError::Interrupted)?;
     // What a mirror switches is in its files.
@@ -98,6 +109,10 @@ pub(super) async fn object_facts(
     receipt.warnings.splice(..0, resumes::warnings(attempt, derived));
     describe_stops(attempt, derived, &facts.new_pins, receipt);
     describe_actions(attempt, draft, &facts, receipt).await?;
+    // So a later `rollback` knows not to undo it.
+    if attempt.write.only_rolls_back() && attempt.write.options.mirror.is_none() {
+        facts.origin = Origin::Rollback;
+    }
     Ok(facts)
 }
 

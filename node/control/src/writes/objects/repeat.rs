@@ -89,6 +89,7 @@ async fn committed(
             draft,
             changes,
             ids,
+            ending: Default::default(),
             waiting: Vec::new(),
             uncorrected: Vec::new(),
             publications: Vec::new(),

@@ -7,14 +7,11 @@ use std::time::Duration;
 use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, Index, SafeValue, has_other_form, resolve};
-use meridian_flags::pins::{held, stop_of};
+use meridian_flags::pins::{Forms, held, stop_of};
 use meridian_flags::stops::is_inverted;
-use meridian_flags::stops::{Resumption, published_in};
+use meridian_model::Shown;
 use meridian_model::pin::{Cause, Numbered, Pin};
-use meridian_model::published::Published;
 use meridian_model::queue::{Intent, ObjectChange, QueuedChange};
-use meridian_model::{Shown, Version};
-use meridian_replication::failpoint::planted;
 
 use super::Derived;
 use super::stops::MAX_WARNINGS;
@@ -36,11 +33,7 @@ struct Resume {
     pin: Arc<Pin>,
     /// The document before the stop, if the stop has made a release.
     before: Option<Arc<Index>>,
-    /// For a stop that does not know how its flag was published.
-    guess: Published,
     is_off_at_source: bool,
-    /// The version since which the flag is disabled too.
-    disabled_since: Option<Version>,
 }
 
 impl Resumes {
@@ -49,31 +42,20 @@ impl Resumes {
         changes: &[NamedChange],
         pins: &[Numbered],
     ) -> Result<Self, WriteError> {
-        let directory = attempt.directory;
-        let at = &attempt.write.at;
         let mut earlier = BTreeMap::new();
         let mut resumes = BTreeMap::new();
         for named in changes.iter().filter(|named| named.change == ObjectChange::Resume) {
             let Ok(id) = resolve(&named.name, |id| stop_of(pins, id).is_some()) else { continue };
             let Some(pin) = stop_of(pins, &id) else { continue };
-            // A stop of a flag that is off already names the release of an earlier write.
-            let has_released = directory.release(at, pin.version).is_none_or(|it| it.time_ms >= pin.time_ms);
-            if has_released
-                && earlier.len() < MAX_EARLIER_DOCUMENTS
-                && let Some(release) = directory.release_before(at, pin.version)
+            if earlier.len() < MAX_EARLIER_DOCUMENTS
+                && let Some(before) = attempt.pins().before_stop(pin).await?
             {
-                earlier.insert(pin.version, attempt.documents.index_of(release).await?.ok());
+                earlier.insert((pin.version, pin.time_ms), before);
             }
-            let before = if has_released { earlier.get(&pin.version).cloned().flatten() } else { None };
-            let guess = match &before {
-                Some(before) => published_in(before, &id, held(before, pin).as_deref()),
-                None if has_released => Published::On,
-                None => Published::Off,
-            };
-            let is_off_at_source = pin.was_off_at_source && directory.follows_mirror(at);
-            let disabling = pins.iter().find(|(_, it)| it.id == id && it.is_disabling());
-            let disabled_since = disabling.map(|(_, disabling)| disabling.version);
-            resumes.insert(id, Resume { pin: pin.clone(), before, guess, is_off_at_source, disabled_since });
+            let before = earlier.get(&(pin.version, pin.time_ms)).cloned();
+            let is_off_at_source =
+                pin.was_off_at_source && attempt.directory.follows_mirror(&attempt.write.at);
+            resumes.insert(id, Resume { pin: pin.clone(), before, is_off_at_source });
         }
         Ok(Self(resumes))
     }
@@ -82,27 +64,22 @@ impl Resumes {
         resolve(&named.name, |id| named.change == ObjectChange::Resume && self.0.contains_key(id)).ok()
     }
 
-    /// The change that resumes a flag in the document of this version.
-    pub(super) fn change(&self, id: &Id, version: Version, document: &Index) -> Change {
-        let Some(resume) = self.0.get(id).filter(|resume| held(document, &resume.pin).is_some()) else {
-            return Change::Resume(Resumption::NONE);
-        };
-        let published = match resume.pin.published_at(version).unwrap_or(resume.guess) {
-            _ if planted("resume-switches-on") => Published::On,
-            Published::On if resume.is_off_at_source => Published::Off,
-            published => published,
-        };
-        let is_disabled = resume.disabled_since.is_some_and(|since| since <= version);
-        Change::Resume(Resumption { published, before: resume.before.clone(), is_disabled })
+    /// The edit that comes with the resume of a flag, if it needs one.
+    pub(super) fn edit(&self, id: &Id, authored: &Index) -> Option<Change> {
+        let (resume, flag) = (self.0.get(id)?, authored.get(id)?);
+        if resume.is_off_at_source && flag.enabled == Some(true) {
+            return Some(Change::Switch(false));
+        }
+        // A stop does not keep the layout of what it replaces, and the document should get its old digest back.
+        let before = resume.before.as_ref()?;
+        let has_lost_layout = before.differs(authored, id) && !has_other_form(before, authored, id);
+        has_lost_layout.then(|| Change::AsIn(before.clone()))
     }
 
     /// The flags whose stop has to stay in the `settled` document, because a resume would serve older rules there.
-    pub(super) fn waiting(&self, settled: &Index, resumed: &Index, newest: &Index) -> Vec<Id> {
-        if planted("resume-into-older-rules") {
-            return Vec::new();
-        }
-        let stopped = self.0.iter().filter(|(_, resume)| held(settled, &resume.pin).is_some());
-        let waiting = stopped.filter(|(id, _)| has_other_form(resumed, newest, id));
+    pub(super) fn waiting(&self, settled: &Forms, newest: &Forms) -> Vec<Id> {
+        let stopped = self.0.iter().filter(|(_, resume)| held(&settled.served, &resume.pin).is_some());
+        let waiting = stopped.filter(|(id, _)| has_other_form(&settled.authored, &newest.authored, id));
         waiting.map(|(id, _)| id.clone()).collect()
     }
 
@@ -115,6 +92,20 @@ impl Resumes {
     }
 }
 
+/// Refuses to switch a stopped flag on, because users would not get it. A mirror only follows its source.
+pub(super) fn refuse_enabling(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), Conflict> {
+    let Write { at, options, .. } = attempt.write;
+    let pins = attempt.pins().all();
+    let enabled =
+        derived.ids.iter().zip(&derived.changes).filter(|(_, change)| change.intent() == Intent::On);
+    match enabled.filter_map(|(id, _)| stop_of(&pins, id)).find(|stop| stop.ends_with.is_none()) {
+        Some(stop) if options.mirror.is_none() => {
+            Err(Conflict::Stopped { at: at.clone(), stop: stop.clone(), by: "Enabling the flag" })
+        }
+        _ => Ok(()),
+    }
+}
+
 /// Refuses a resume that would overtake the flag's queued correction, because users would get the older rules.
 pub(super) fn refuse_ahead_of_queue(
     attempt: &Attempt<'_>,
@@ -123,7 +114,7 @@ pub(super) fn refuse_ahead_of_queue(
 ) -> Result<(), Conflict> {
     let Write { at, options, .. } = attempt.write;
     let is_operator = matches!(attempt.sender.author, Author::Operator(_));
-    if options.again || !is_operator || planted("resume-ahead-of-queue") {
+    if options.again || !is_operator {
         return Ok(());
     }
     let pins = attempt.pins().all();
@@ -200,7 +191,7 @@ fn missing_correction(attempt: &Attempt<'_>, derived: &Derived, id: &Id) -> Opti
     (is_uncorrected && !knows_source && write.options.mode == Mode::Commit).then_some(Correction::Unknown)
 }
 
-/// Warns where a resume or a `flag enable` serves something other than the operator may expect.
+/// Warns where a resume serves something other than the operator may expect.
 pub(super) fn warnings(attempt: &Attempt<'_>, derived: &Derived) -> Vec<Finding> {
     let pins = attempt.pins().all();
     let named = derived.ids.iter().zip(&derived.changes);
@@ -208,7 +199,6 @@ pub(super) fn warnings(attempt: &Attempt<'_>, derived: &Derived) -> Vec<Finding>
         let warnings = match (change.intent(), stop_of(&pins, id)) {
             (Intent::Resume, None) => vec![not_stopped(attempt, derived, id)],
             (Intent::Resume, Some(pin)) => of_resume(attempt, derived, pin),
-            (Intent::On, Some(pin)) => of_enable(attempt, derived, pin),
             _ => Vec::new(),
         };
         warnings.into_iter().map(|warning| warning.at(Shown(id)))
@@ -266,34 +256,6 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
         warnings.push(Finding::warning(rule::STOP_WAITS, text));
     }
     warnings
-}
-
-fn of_enable(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding> {
-    let at = &attempt.write.at;
-    let draft = &derived.draft;
-    let resume = format!("`meridian flag resume {at} {}`", as_argument(&pin.id));
-    let is_on = draft.newest.new.get(&pin.id).is_some();
-    let mut texts = Vec::from_iter(match pin.published_at(attempt.directory.head(at)) {
-        Some(Published::Off) if is_on => Some(format!(
-            "this switches it on, although it was last published off; {resume} would leave it off"
-        )),
-        Some(Published::Absent) if is_on => Some(format!(
-            "this switches it on, although the last publish does not have it; {resume} would delete it"
-        )),
-        _ => None,
-    });
-    if draft.settled.as_ref().is_some_and(|settled| has_other_form(&settled.new, &draft.newest.new, &pin.id))
-    {
-        texts.push(format!(
-            "the regions that the rollout has not reached get its older rules; {resume} would keep it stopped there"
-        ));
-    }
-    if !queued_corrections(attempt, derived, &pin.id).is_empty() {
-        texts.push(format!(
-            "users get its older rules, because a change is still in `meridian queue list {at}`"
-        ));
-    }
-    texts.into_iter().map(|text| Finding::warning(rule::STOP_NOT_RESUMED, text)).collect()
 }
 
 fn is_off(derived: &Derived, id: &str) -> bool {

@@ -8,7 +8,7 @@ use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Connection, Id, Index, SafeValue};
 use meridian_flags::pins::stop_of;
-use meridian_flags::stop_values::{Choice, choose, doubt};
+use meridian_flags::stop_values::{Choice, Doubt, choose, doubt};
 use meridian_flags::stops::is_running_experiment;
 use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 use meridian_model::pin::{Numbered, Pin};
@@ -65,7 +65,6 @@ impl StopRules {
         if self.is_mirror {
             return Ok(());
         }
-        let refused = |error| WriteError::Object { error, document: String::new() };
         let (mut doubts, mut others) = (Vec::new(), Vec::new());
         for ((id, change), asked) in changes.iter_mut().zip(asked) {
             let ObjectChange::Stop(named) = asked else { continue };
@@ -74,7 +73,7 @@ impl StopRules {
             // An alert repeats itself, and must not replace the value that an operator has chosen meanwhile.
             let named =
                 if self.is_automatic && stop_of(pins, id).is_some() { None } else { named.as_deref() };
-            let stop = match choose(id, named, documents, pins).map_err(refused)? {
+            let stop = match choose(id, named, documents, pins)? {
                 Choice::Known(stop) => stop,
                 Choice::Named(_) if self.needs_approval => {
                     return Err(Conflict::NeedsApproval { at: self.at.clone(), kind: Kind::Stop }.into());
@@ -130,7 +129,10 @@ impl StopRules {
                 }
                 // Such an edit cannot name a value.
                 Change::Reword(_) if is_stop(asked) => {
-                    if let Some(doubt) = documents.find_map(|new| doubt(new, id)) {
+                    let lacks_value =
+                        |new: &Index| SafeValue::of(new, id).is_none().then_some(Doubt::NotBoolean);
+                    if let Some(doubt) = documents.find_map(|new| doubt(new, id).or_else(|| lacks_value(new)))
+                    {
                         let doubts = vec![(id.clone(), doubt)];
                         return Err(Conflict::NeedsValue { doubts, others: Vec::new(), ways: Vec::new() });
                     }

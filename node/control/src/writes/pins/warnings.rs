@@ -57,11 +57,7 @@ pub(super) fn of_hits(
             ),
             // An operator who names a flag may still not know that a colleague has switched it off, or why.
             (Effect::Undone | Effect::Overridden, _) => {
-                // If the write also ends a stop of the flag, a rollback would bring its value back without the stop.
-                let stop = hits.iter().find(|hit| {
-                    hit.pin.stop.is_some() && hit.pin.id == pin.id && hit.effect == Effect::Overridden
-                });
-                let way = way_back(directory, at, stop.map_or(pin, |hit| &hit.pin), may_be_staged);
+                let way = way_back(directory, at, pin, may_be_staged);
                 (rule::PIN_ENDED, format!("this undoes a pinned change: {}{way}", describe_pin(pin)))
             }
         };

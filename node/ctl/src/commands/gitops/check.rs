@@ -220,10 +220,16 @@ fn pinned(name: &str, undone: Vec<&Stop>) -> Option<Problem> {
     }
     let ids: BTreeSet<_> = undone.iter().map(|it| &*it.id).collect();
     let flags = ids.into_iter().take(MAX_NAMED).map(|id| format!("--over {}", shell_word(id)));
-    let hint = format!(
-        "copy the change from `meridian get {name}` into the file, keep it with `--keep-pins`, or undo it with `{}`",
-        flags.collect::<Vec<_>>().join(" ")
-    );
+    let hint = match undone.iter().find(|it| it.is_kill_switch) {
+        Some(stop) => format!(
+            "keep the flag's format and type, or end the kill switch with `meridian flag resume {name} {}`",
+            shell_word(&stop.id)
+        ),
+        None => format!(
+            "copy the change from `meridian get {name}` into the file, keep it with `--keep-pins`, or undo it with `{}`",
+            flags.collect::<Vec<_>>().join(" ")
+        ),
+    };
     let message = format!("a file for {name} would undo a change: {}", texts(&undone));
     Some(problem(Cause::Pinned, Kind::VersionConflict, reason::OBJECT_CONFLICT, message, &hint))
 }

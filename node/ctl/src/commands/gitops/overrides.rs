@@ -78,7 +78,7 @@ impl Overrides {
     }
 
     pub(super) fn lifts(&self, stop: &Stop) -> bool {
-        self.is_over(&stop.id) || stop.taken_back && self.again
+        self.is_over(&stop.id) && !stop.is_kill_switch || stop.taken_back && self.again
     }
 
     /// The names in `--over` that stand for none of these ids.

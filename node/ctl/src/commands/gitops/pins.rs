@@ -16,6 +16,9 @@ pub(super) struct Stop {
     pub(super) id: String,
     /// The pin is of a rollback, an abort or a revert, so `--again` lifts it too.
     pub(super) taken_back: bool,
+    /// The file cannot hold this kill switch, so only a resume gets past it.
+    #[serde(skip)]
+    pub(super) is_kill_switch: bool,
     pub(super) version: u64,
     pub(super) by: String,
     pub(super) reason: String,
@@ -82,8 +85,9 @@ fn by_object<T>(pins: &[T], id: fn(&T) -> &str) -> Vec<Vec<&T>> {
 impl From<admin_v2::Pin> for Stop {
     fn from(pin: admin_v2::Pin) -> Self {
         let taken_back = pin.cause() == Cause::TakenBack;
+        let is_kill_switch = !pin.gives.is_empty();
         let admin_v2::Pin { id, version, by, reason, time_ms, text, .. } = pin;
-        Self { id, taken_back, version, by, reason, time_ms, text }
+        Self { id, taken_back, is_kill_switch, version, by, reason, time_ms, text }
     }
 }
 

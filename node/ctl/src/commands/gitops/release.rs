@@ -179,10 +179,7 @@ impl Undoes {
         } else {
             taken_back.map(|pin| format!("rolled back in part: {}", pin.text))
         };
-        // `--over` lifts all pins of an object, so the user must see its stop before choosing that.
-        let needs_over = |id: &str| dry_run.stops.iter().any(|pin| pin.id == id && !pin.taken_back);
-        let stops = dry_run.kept.iter().filter(|stop| needs_over(&stop.id));
-        Self { reverted, pins: dry_run.stops.iter().chain(stops).cloned().collect() }
+        Self { reverted, pins: dry_run.stops.clone() }
     }
 }
 

@@ -165,11 +165,13 @@ fn creation(name: &str) -> String {
     }
 }
 
-/// One remark for each pinned object. `--over` lifts all pins of an object, and `--again` only those of a take-back.
+/// One remark for each pinned object. `--over` lifts the pins of an object, and `--again` only those of a take-back.
 fn stops(pins: &[Stop], overrides: &Overrides, now_ms: u64) -> impl Iterator<Item = String> {
     Stop::lines(pins, now_ms).map(|(line, pins)| {
         let id = &pins[0].id;
-        let flag = if pins.iter().all(|pin| pin.taken_back) && !overrides.is_over(id) {
+        let flag = if pins.iter().any(|pin| pin.is_kill_switch) {
+            "needs `meridian flag resume` first".to_owned()
+        } else if pins.iter().all(|pin| pin.taken_back) && !overrides.is_over(id) {
             format!("{} --again", verb(overrides.again))
         } else {
             over(id, overrides)

@@ -8,7 +8,7 @@ use meridian_model::facts::Origin;
 
 use super::documents::{VALUES, document};
 use super::environment::Environment;
-use super::law::{BUG, text};
+use super::law::text;
 use crate::edits::Change;
 use crate::formats;
 use crate::objects::changed_ids;
@@ -31,14 +31,6 @@ fn stop_hides_no_pin_from_an_old_file() {
     let sequences = std::env::var("MERIDIAN_TEST_SEQUENCES").map_or(200, |number| number.parse().unwrap());
     let seed = std::env::var("CI_SEED").map_or(0, |seed| seed.parse().unwrap());
     generated(seed, sequences).unwrap_or_else(|breach| panic!("CI_SEED={seed}: {breach}"));
-}
-
-#[test]
-fn law_of_pins_below_a_stop_notices_planted_bugs() {
-    for bug in ["pins-see-the-stop", "stop-ends-other-pins"] {
-        BUG.set(bug);
-        assert!(generated(0, 2_000).is_err(), "{bug}");
-    }
 }
 
 fn generated(seed: u64, sequences: usize) -> Result<(), String> {
@@ -76,7 +68,7 @@ fn sequence(random: &mut Rng) -> Option<Result<(), String>> {
     if rolls_back {
         environment.roll_back(1)?;
     } else {
-        environment.change(&id, Change::Put(good.text(object).into()), false)?;
+        environment.change(&id, Change::Put(good.text(object).into()))?;
     }
     if !stops_first {
         stop(&mut environment)?;

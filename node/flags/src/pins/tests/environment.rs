@@ -47,8 +47,14 @@ impl Environment {
         self.releases.last().unwrap()
     }
 
-    pub(super) fn published(&self, version: Version) -> Arc<Index> {
-        lifted(&self.releases[version as usize - 1], version, &self.pins).unwrap()
+    pub(super) fn forms(&self, version: Version) -> Forms {
+        let served = self.releases[version as usize - 1].clone();
+        let hidden = Hidden::in_release(&served, version, &self.pins, &Default::default());
+        Forms::new(served, &hidden).unwrap()
+    }
+
+    pub(super) fn authored(&self, version: Version) -> Arc<Index> {
+        self.forms(version).authored
     }
 
     pub(super) fn stopped(&self) -> impl Iterator<Item = &Id> {
@@ -57,7 +63,7 @@ impl Environment {
 
     pub(super) fn stop(&mut self, id: &Id, value: Option<&str>) -> Option<()> {
         let stop = Stop::new(self.served(), id, value).ok()??;
-        self.change(id, Change::Force(Arc::new(stop)), false)
+        self.change(id, Change::Force(Arc::new(stop)))
     }
 
     /// Stops a flag of the release before the last one in both, as if the last one were in its stages.
@@ -72,8 +78,8 @@ impl Environment {
         changes.dedup_by_key(|(id, _)| id.clone());
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
         for served in &old {
-            let layer = Layer { served, version: 0, pins: &[], staying: &[], based_on: None };
-            let new = layer.edit(&changes, options).unwrap().new;
+            let new =
+                edit(&Forms::plain(served.clone()), &[], &|_| false, &changes, options).unwrap().new.served;
             // The leader refuses a stop whose value one version cannot give.
             for (id, change) in changes.iter().filter(|(id, _)| new.get(id).is_some()) {
                 let Change::Force(stop) = change else { continue };
@@ -89,19 +95,21 @@ impl Environment {
                 id,
                 intent: Intent::Stop,
                 is_rollback: false,
+                ends_stop: false,
                 is_switch: true,
                 maker: maker(Origin::Objects, true),
             })
             .collect();
         let writer = writer(Origin::Objects, "ann");
-        let ruling = judge(&writer, &[], Write::Objects { steps: &steps, named: &named });
+        let write = ObjectsWrite { authored: &[], served: &steps, named: &named };
+        let ruling = judge(&writer, &[], Write::Objects(write));
         self.pins.extend((0..).zip(ruling.new.pins.into_iter().map(Arc::new)));
         Some(())
     }
 
     pub(super) fn resume(&mut self, id: &Id) -> Option<()> {
-        let published = stop_of(&self.pins, id)?.published_at(self.version())?;
-        self.change(id, Change::Resume(Resumption::of(published)), false)
+        stop_of(&self.pins, id)?;
+        self.change(id, Change::Resume(Resumption::NONE))
     }
 
     pub(super) fn publish(&mut self, sent: &Arc<Index>) -> Option<()> {
@@ -118,7 +126,7 @@ impl Environment {
         self.replace(Origin::Abort, self.releases[settled as usize - 1].clone(), settled)
     }
 
-    pub(super) fn change(&mut self, id: &Id, change: Change, has_read: bool) -> Option<()> {
+    pub(super) fn change(&mut self, id: &Id, change: Change) -> Option<()> {
         let intent = match change {
             Change::Force(_) => Intent::Stop,
             Change::Resume(_) => Intent::Resume,
@@ -129,25 +137,23 @@ impl Environment {
             id: id.clone(),
             intent,
             is_rollback,
-            is_switch: change.is_switch(),
+            ends_stop: intent == Intent::Resume,
+            is_switch: intent != Intent::Other,
             maker: maker(Origin::Objects, false),
         }];
-        let mut staying = self.pins.clone();
-        staying.retain(|(_, pin)| intent == Intent::Other || pin.id != *id);
-        let version = self.version();
-        let layer = Layer {
-            served: self.served(),
-            version,
-            pins: &self.pins,
-            staying: &staying,
-            based_on: has_read.then_some(version),
-        };
+        let ends = |pin: &Pin| intent == Intent::Resume && pin.id == *id;
+        let old = self.forms(self.version());
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
-        let Layered { new, published, .. } = layer.edit(&[(id.clone(), change)], options).ok()?;
-        let write = Write::Objects { steps: &[Step { old: self.served(), new: &new }], named: &named };
+        let Changed { new, published, .. } =
+            edit(&old, &self.pins, &ends, &[(id.clone(), change)], options).ok()?;
+        let write = Write::Objects(ObjectsWrite {
+            authored: &[Step { old: &old.authored, new: &new.authored }],
+            served: &[Step { old: &old.served, new: &new.served }],
+            named: &named,
+        });
         let mut ruling = judge(&writer(Origin::Objects, "ann"), &self.pins, write);
         ruling.new.pins.retain(|pin| self.makes_pins || pin.cause != Cause::ByHand);
-        self.commit(new, Ruling { published: Vec::from_iter(published), ..ruling })
+        self.commit(new.served, Ruling { published: Vec::from_iter(published), ..ruling })
     }
 
     pub(super) fn replace(&mut self, origin: Origin, sent: Arc<Index>, restores: Version) -> Option<()> {
@@ -155,10 +161,14 @@ impl Environment {
             return self.commit(sent, Ruling::default());
         }
         let oldest_served = if origin == Origin::Abort { restores } else { self.version() };
+        let current: Vec<_> = (oldest_served..=self.version()).map(|version| self.forms(version)).collect();
+        let forms = match restores {
+            0 => Forms::new(sent.clone(), &Hidden::in_saved(&sent, self.stopped(), &self.pins)).unwrap(),
+            version => self.forms(version),
+        };
         let write = WholeWrite {
-            served: &self.releases[oldest_served as usize - 1..],
-            sent: Some(sent.clone()),
-            restores,
+            current: &current,
+            sent: Some(forms),
             makes: (self.makes_pins && origin == Origin::Rollback).then_some(Cause::TakenBack),
             maker: &maker(origin, false),
         };

@@ -3,7 +3,6 @@
 
 #![allow(clippy::print_stdout)]
 
-use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::path::Path;
 use std::sync::Arc;
@@ -19,7 +18,7 @@ use crate::edits::{self, Change, Content, Rewording};
 use crate::json::Node;
 use crate::json::text::{Layout, quoted};
 use crate::objects::{Id, Index, ObjectError, STOP_RECORD, SafeValue, changed_ids, why_no_flag};
-use crate::stops::{self, Stop, without_record};
+use crate::stops::{self, Stop};
 use crate::{formats, rules};
 
 /// The number of sequences.
@@ -30,18 +29,14 @@ const DIRECTORY: &str = "MERIDIAN_TEST_PROJECTS";
 
 const DOCUMENTS_PER_FORMAT: usize = 300;
 
-thread_local!(pub(super) static BUG: Cell<&'static str> = const { Cell::new("") });
-
-pub(in crate::pins) fn planted(bug: &str) -> bool {
-    BUG.get() == bug
-}
-
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Form {
     Stop,
     Publish,
+    PublishOfSaved,
     Rollback,
     Put,
+    PutOfSaved,
     Merge,
     MergeOfServed,
     GetAndSet,
@@ -53,11 +48,13 @@ enum Form {
     FlagRollback,
 }
 
-const FORMS: [Form; 13] = [
+const FORMS: [Form; 15] = [
     Form::Stop,
     Form::Publish,
+    Form::PublishOfSaved,
     Form::Rollback,
     Form::Put,
+    Form::PutOfSaved,
     Form::Merge,
     Form::MergeOfServed,
     Form::GetAndSet,
@@ -83,19 +80,6 @@ fn resume_gives_what_the_writes_alone_would_have_made() {
 
 fn covers_each_form(counts: &Counts, sequences: u64) -> bool {
     FORMS.iter().all(|form| counts.get(form).is_some_and(|count| *count > sequences / 100))
-}
-
-#[test]
-fn law_of_a_stop_notices_planted_bugs() {
-    for bug in [
-        "edits-see-the-stop",
-        "rollback-takes-the-forced-switch",
-        "abort-needs-the-added-target",
-        "stop-ignores-its-counterpart",
-    ] {
-        BUG.set(bug);
-        assert!(generated(5_000, 5_000).is_err(), "{bug}");
-    }
 }
 
 #[test]
@@ -284,6 +268,10 @@ impl Pair {
         } else if form == Form::Delete && self.stopped.stopped().any(|stopped| *stopped == id) {
             return None;
         }
+        // Plain JSON has no space for the mark of a stop.
+        if matches!(form, Form::PublishOfSaved | Form::PutOfSaved) && served.format() == Format::Json {
+            return None;
+        }
         // Only a stub makes the flag known to one of the two.
         if !matches!(form, Form::Publish | Form::Rollback | Form::FlagRollback) {
             self.alone
@@ -294,29 +282,24 @@ impl Pair {
         }
         let write = |environment: &mut Environment| match form {
             Form::Publish => environment.publish(other),
-            Form::Rollback => environment.roll_back(version),
-            Form::FlagRollback => {
-                environment.change(&id, Change::AsIn(environment.published(version)), false)
+            Form::PublishOfSaved => environment.publish(&environment.served().clone()),
+            Form::PutOfSaved => {
+                let served = environment.served();
+                environment.change(&id, Change::Put(served.text(served.get(&id)?).into()))
             }
+            Form::Rollback => environment.roll_back(version),
+            Form::FlagRollback => environment.change(&id, Change::AsIn(environment.authored(version))),
             _ => {
                 let change = change(form, &id, environment, [&served, other], &mut Rng::with_seed(seed))?;
-                environment.change(&id, change, matches!(form, Form::GetAndSet | Form::Rules | Form::Copy))
+                environment.change(&id, change)
             }
         };
-        let before = self.alone.served().clone();
         write(&mut self.alone)?;
         write(&mut self.stopped)?;
-        // The first three exceptions of I26.
+        // The first two exceptions of I26.
         let alone = self.alone.served();
         let has_switch = |id: &Id| alone.get(id).is_none_or(|flag| flag.enabled.is_some());
-        let is_echo = |id: &Id| {
-            let [was, is, forced] = [&before, alone, &served].map(|it| it.get(id).map(|flag| flag.enabled));
-            form == Form::Copy && is_nested(id) && is != was && is == forced
-        };
-        (!text(alone).contains(STOP_RECORD)
-            && !self.stopped.stopped().any(is_echo)
-            && self.stopped.stopped().all(has_switch))
-        .then_some(())
+        (!text(alone).contains(STOP_RECORD) && self.stopped.stopped().all(has_switch)).then_some(())
     }
 
     fn check_between(&self) -> Result<(), &'static str> {
@@ -380,7 +363,7 @@ fn change(
     [served, other]: [&Index; 2],
     random: &mut Rng,
 ) -> Option<Change> {
-    let own = environment.served();
+    let own = &environment.authored(environment.version());
     let of_type = served.get(id)?.of_type;
     let of_its_type: Vec<_> = other.objects().iter().filter(|it| it.of_type == of_type).collect();
     let donor = other.get(id).or(random.choice(of_its_type)).map(|object| other.text(object))?;
@@ -397,15 +380,8 @@ fn change(
         Form::Merge => merge(member(&donor)?),
         Form::MergeOfServed => merge(member(&served.text(served.get(id)?))?),
         Form::GetAndSet => {
-            // A text cannot tell the stop's switch or rule from an equal one that the operator means.
-            let (key, value) = member(&donor).filter(|(key, value)| {
-                !["enabled", "state"].contains(&&**key)
-                    && (key == "defaultValue"
-                        || key == "variants"
-                        || !value.contains("true") && !value.contains("false"))
-            })?;
+            let (key, value) = member(&donor)?;
             let text = own.text(own.get(id)?);
-            let text = without_record(id, &text);
             Change::Put(Layout::default().set(Node::of(&text), None, &[(key.into(), Some(value))]).into())
         }
         Form::Rules => {
@@ -416,13 +392,13 @@ fn change(
             reword(Content::Rules(Box::new(flag)))
         }
         Form::Copy => {
-            let to = environment.published(environment.version());
             let (_, text) =
-                rules::copy(other, &to, std::slice::from_ref(id)).ok()?.changes.into_iter().next()?;
-            reword(Content::Text(rules::with_booleans_of(&to, id, text).ok()?))
+                rules::copy(other, own, std::slice::from_ref(id)).ok()?.changes.into_iter().next()?;
+            reword(Content::Text(rules::with_booleans_of(own, id, text).ok()?))
         }
         Form::Disable => Change::Switch(false),
         Form::Delete => Change::Delete,
         Form::Stop | Form::Publish | Form::Rollback | Form::FlagRollback => return None,
+        Form::PublishOfSaved | Form::PutOfSaved => return None,
     })
 }

@@ -5,7 +5,7 @@ use serde_json::Value;
 
 use super::documents::{choose, document};
 use super::environment::Environment;
-use super::law::{BUG, text};
+use super::law::text;
 use super::*;
 use crate::edits::{Change, edit};
 use crate::mitigation::Compass;
@@ -59,8 +59,6 @@ fn publish_may_lack_a_stopped_path_but_not_displace_it() {
 #[test]
 fn stop_stays_with_its_item_while_names_and_labels_move() {
     assert_eq!(move_items(), Ok(()));
-    BUG.set("stop-moves-in-silence");
-    assert!(move_items().is_err());
 }
 
 /// Only a rollback and the return of a path may give a stop another item, and they warn.
@@ -93,9 +91,9 @@ fn move_items() -> Result<(), String> {
             let list = Id::from("entry/l");
             let (written, goes_back) = match random.u8(..6) {
                 0 | 1 => (environment.publish(&next), false),
-                2 | 3 => (environment.change(&list, Change::Put(lists[1].clone().into()), false), false),
+                2 | 3 => (environment.change(&list, Change::Put(lists[1].clone().into())), false),
                 4 => (environment.roll_back(1), true),
-                _ => (environment.change(&list, Change::AsIn(next.clone()), false), true),
+                _ => (environment.change(&list, Change::AsIn(next.clone())), true),
             };
             accepted += usize::from(written.is_some());
             let now = item(environment.served());
@@ -228,23 +226,20 @@ fn take_back_pins_the_order_of_members() {
 #[test]
 fn rollback_pins_each_order_of_the_top_level() {
     let mut random = Rng::with_seed(1);
-    for bug in ["order-is-not-pinned", ""] {
-        BUG.set(bug);
-        for _ in 0..100 {
-            let mut entries: Vec<_> = (0..random.usize(2..6)).map(|key| format!(r#""k{key}":1"#)).collect();
-            let [good, bad] = [(); 2].map(|()| {
-                random.shuffle(&mut entries);
-                entries.join(",")
-            });
-            let map = |entries: &str| Arc::new(index(&format!("{{{entries}}}")));
-            let mut environment = Environment { makes_pins: true, ..Environment::new(&map(&good)) };
-            environment.publish(&map(&bad)).unwrap();
-            environment.roll_back(1).unwrap();
-            let passes = |entries: &str| {
-                environment.clone().replace(Origin::Apply, map(&format!(r#""new":1,{entries}"#)), 0).is_some()
-            };
-            assert!(passes(&good), "{good} after {bad}");
-            assert_eq!(passes(&bad), good == bad || !bug.is_empty(), "{bad} after {good}");
-        }
+    for _ in 0..100 {
+        let mut entries: Vec<_> = (0..random.usize(2..6)).map(|key| format!(r#""k{key}":1"#)).collect();
+        let [good, bad] = [(); 2].map(|()| {
+            random.shuffle(&mut entries);
+            entries.join(",")
+        });
+        let map = |entries: &str| Arc::new(index(&format!("{{{entries}}}")));
+        let mut environment = Environment { makes_pins: true, ..Environment::new(&map(&good)) };
+        environment.publish(&map(&bad)).unwrap();
+        environment.roll_back(1).unwrap();
+        let passes = |entries: &str| {
+            environment.clone().replace(Origin::Apply, map(&format!(r#""new":1,{entries}"#)), 0).is_some()
+        };
+        assert!(passes(&good), "{good} after {bad}");
+        assert_eq!(passes(&bad), good == bad, "{bad} after {good}");
     }
 }

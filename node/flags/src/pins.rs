@@ -12,7 +12,7 @@ mod stops;
 #[cfg(test)]
 mod tests;
 
-pub use authored::{Forms, Hidden, authored};
+pub use authored::{Forms, Hidden, authored, with_ended_stop};
 pub use edit::{Changed, edit};
 pub use hits::{Effect, PinHit, Switched, Writer};
 pub use judge::{Named, ObjectsWrite, WholeWrite, Write, is_switched_here, judge};

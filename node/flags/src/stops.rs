@@ -8,7 +8,6 @@ use std::borrow::Cow;
 use meridian_model::Shown;
 use meridian_model::document::Format;
 use meridian_model::ids::Digest;
-use meridian_model::pin::Numbered;
 
 use crate::formats::safe_value::chosen;
 use crate::formats::{dialect, stopping};
@@ -17,7 +16,6 @@ use crate::json::{Kind, Node};
 use crate::objects::stop::{Forcing, Targets, has_record, is_stub, set_at, value_at};
 use crate::objects::switch::{self, Position};
 use crate::objects::{Id, Index, Object, ObjectError, ObjectValue, STOP_RECORD, SafeValue, Type};
-use crate::pins::stop_of;
 
 pub use resume::{Resumption, published_in};
 pub use safe_values::removed_safe_values;
@@ -343,17 +341,6 @@ fn activity_member(of_type: Type, object: Node<'_>) -> Option<&'static str> {
         .member(experiments.activity_member)
         .filter(|it| it.text() == "true")
         .and(Some(experiments.activity_member))
-}
-
-/// One of these flags that has the record of a stop in `sent`, although it is no longer stopped.
-pub fn with_ended_stop<'a>(
-    served: &Index,
-    sent: &Index,
-    ids: impl Iterator<Item = &'a Id>,
-    pins: &[Numbered],
-) -> Option<&'a Id> {
-    let mut marked = ids.filter(|id| has_stop_record(sent, id));
-    marked.find(|id| served.get(id).is_some() && !has_stop_record(served, id) && stop_of(pins, id).is_none())
 }
 
 pub fn has_stop_record(index: &Index, id: &str) -> bool {

@@ -2,7 +2,7 @@
 
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, changed_ids, with_change};
-use meridian_flags::stops::with_ended_stop;
+use meridian_flags::pins::with_ended_stop;
 use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::facts::Origin;
 use meridian_model::rollout::Overrides;

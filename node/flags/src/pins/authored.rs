@@ -82,3 +82,14 @@ pub fn authored(served: &Arc<Index>, hidden: &Hidden) -> Result<Arc<Index>, Obje
     }
     Ok(Arc::new(served.edited(edits::edit(served, &resumes)?)?))
 }
+
+/// One of these flags that has the record of a stop in `sent`, although it is no longer stopped.
+pub fn with_ended_stop<'a>(
+    served: &Index,
+    sent: &Index,
+    ids: impl Iterator<Item = &'a Id>,
+    pins: &[Numbered],
+) -> Option<&'a Id> {
+    let mut marked = ids.filter(|id| has_stop_record(sent, id));
+    marked.find(|id| served.get(id).is_some() && !has_stop_record(served, id) && stop_of(pins, id).is_none())
+}

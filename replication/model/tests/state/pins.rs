@@ -3,10 +3,10 @@
 use meridian_model::bounds::MAX_PINS;
 use meridian_model::command::Amendment;
 use meridian_model::facts::{ChangedIds, Facts, Origin, Seen};
-use meridian_model::pin::{Cause, Pin, Pinned};
+use meridian_model::pin::{Cause, Pin, Pinned, StopValue};
 use meridian_model::queue::{ObjectChange, QueuedChange, QueuedObject, ticket};
 use meridian_model::rollout::{Overrides, Pace, Policy, Step};
-use meridian_model::{Command, Document, Format, Mutation, Outcome, Refusal, RequestId, Version};
+use meridian_model::{Command, Digest, Document, Format, Mutation, Outcome, Refusal, RequestId, Version};
 
 use crate::fixture::*;
 use crate::sign_ins;
@@ -159,6 +159,23 @@ fn write_that_missed_a_pin_is_stale_and_keeps_its_request_id() {
         done,
         "a retry may have other facts"
     );
+}
+
+#[test]
+fn removal_of_pins_spares_a_stop_from_state_version_10() {
+    for (version, remaining) in [(9, 0), (10, 1)] {
+        let mut cluster = cluster();
+        cluster.done(Mutation::RaiseStateVersion { version });
+        let stop = StopValue {
+            value: Digest::of(b"false"),
+            shown: "false".to_owned(),
+            timeline: Default::default(),
+        };
+        let stop = Pin { stop: Some(stop), ..pin("entry/cart", Cause::Off) };
+        cluster.add_pins(vec![stop, pin("entry/cart", Cause::ByHand)]);
+        cluster.done(amend(Amendment::RemovePins(vec!["cart".to_owned()])));
+        assert_eq!(cluster.pins().len(), remaining, "state version {version}");
+    }
 }
 
 #[test]

@@ -118,8 +118,8 @@ async fn describe_release(
     let objects = &caller.access().objects;
     let index = index(caller, &release).await?;
     let time = if request.search.is_empty() { COMPARING_TIME } else { COMPARING_TIME_OF_SEARCH };
-    let is_one = !request.id.is_empty();
-    let (mut response, last) = if !is_one {
+    let is_list = request.id.is_empty();
+    let (mut response, last) = if is_list {
         objects.count(Query::List, Source::Made);
         let rows = objects.rows(at, &release, index.clone()).await?;
         let has = |id: &str| id != REST && index.get(id).is_some();
@@ -143,7 +143,7 @@ async fn describe_release(
     let listed = response.base.get_or_insert_default();
     listed.release = Some(wire::release(&release));
     listed.regions = mark_elsewhere(caller, at, &release, &mut listed.objects).await?;
-    if is_one {
+    if !is_list {
         show_authored(caller, at, &release, &mut listed.objects).await?;
     }
     for (object, additions) in listed.objects.iter().zip(&mut response.additions) {

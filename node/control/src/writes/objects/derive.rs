@@ -71,31 +71,35 @@ pub(super) async fn derive(
     let deletion_ends_stop = !is_mirror && !bases.is_queued && attempt.queued.is_empty();
     let rules = StopRules::of(attempt);
     let lost = bases.lost.cloned();
-    let forms = async |release: Option<&Arc<Release>>| match release {
-        Some(release) => attempt.pins().forms(release).await.map(Some),
-        None => Ok(None),
-    };
-    let newest = match (forms(bases.newest).await?, format) {
-        (Some(Forms { served, .. }), Some(format)) if format != served.format() => {
-            let text = format!("{at} has the format {}, not {format}: leave the format out", served.format());
+    let newest = match (documents.base_index(bases.newest).await?, format) {
+        (Some(index), Some(format)) if format != index.format() => {
+            let text = format!("{at} has the format {}, not {format}: leave the format out", index.format());
             return Err(WriteError::Invalid(text));
         }
-        (Some(newest), _) => newest,
-        (None, Some(format)) => Forms::plain(Arc::new(formats::empty_index(format))),
+        (Some(index), _) => index,
+        (None, Some(format)) => Arc::new(formats::empty_index(format)),
         (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
     };
-    let settled = forms(bases.settled).await?;
-    let served: Vec<_> = settled.iter().chain([&newest]).map(|it| it.served.clone()).collect();
+    let settled = documents.base_index(bases.settled).await?;
+    let served: Vec<_> = settled.into_iter().chain([newest.clone()]).collect();
     let has_flags = served.iter().any(|document| !document.format().is_opaque());
     // A stop outlasts the change to a text, so it needs its resume.
     let fits_text =
         |it: &NamedChange| it.change == ObjectChange::Resume || has_flags && it.change.is_switch();
-    if newest.served.format().is_opaque() && !changes.iter().all(fits_text) {
+    if newest.format().is_opaque() && !changes.iter().all(fits_text) {
         return Err(WriteError::Invalid(format!(
             "a text has no flags or objects: publish the whole file, or go back with `meridian rollback {at}`"
         )));
     }
     let changes = in_each_version(attempt, changes, served).await?;
+    // A flag without a stop is served as it is authored, so its first stop need not wait for the lifting of others.
+    let only_adds_stops = changes.iter().all(|it| it.change.is_stop() && stop_of(&pins, &it.name).is_none());
+    let forms = async |release: Option<&Arc<Release>>| match release {
+        Some(release) if !only_adds_stops => attempt.pins().forms(release).await.map(Some),
+        release => Ok(documents.base_index(release).await?.map(Forms::plain)),
+    };
+    let newest = forms(bases.newest).await?.unwrap_or_else(|| Forms::plain(newest));
+    let settled = forms(bases.settled).await?;
     let compared = forms(bases.compared.and_then(|version| directory.release(at, version))).await?;
     let mut old = BTreeMap::new();
     for version in old_versions(&changes) {

@@ -130,6 +130,22 @@ fn stop_applies_again_when_an_edit_brings_its_flag_back() {
 }
 
 #[test]
+fn version_after_a_resume_that_changed_nothing_keeps_its_switch() {
+    let team = Team::new("authored-unseen");
+    for line in
+        ["flag stop ENV cart", "flag disable ENV cart", "flag resume ENV cart", "flag enable ENV cart"]
+    {
+        team.bob.run(line).ok();
+    }
+    let enabled = team.ann.json("history ENV --limit 1")["releases"][0]["version"].take();
+    for line in ["flag stop ENV cart", "flag disable ENV cart", "flag resume ENV cart"] {
+        team.bob.run(line).ok();
+    }
+    team.bob.run(&format!("flag rollback ENV cart --to {enabled}")).ok();
+    assert_eq!(team.cart_and_price(), (true, 10));
+}
+
+#[test]
 fn schema_judges_the_value_that_a_resume_would_serve() {
     let shop = with_limit("authored-schema");
     shop.run("flag stop ENV limit --value 0").ok();

@@ -83,9 +83,8 @@ impl Pins<'_> {
     ) -> Result<BTreeMap<Id, Published>, WriteError> {
         let at = &self.write.at;
         let mut guessed = BTreeMap::new();
-        // The flag of an ended stop gets the switch that it has today. One that needed no mark was written as off.
-        let mut ended = ended_stops(self.directory, at, release.version);
-        ended.retain(|id| served.format() == Format::Json || has_stop_record(served, id));
+        // The flag of an ended stop gets the switch that it has today.
+        let ended = ended_stops(self.directory, at, release.version, served);
         if !ended.is_empty() {
             let head = self.directory.head(at);
             let newest = self.index(&*self.directory.find_release(at, head)?).await?;
@@ -124,17 +123,34 @@ pub(super) fn if_indexed(forms: Result<Forms, WriteError>) -> Result<Option<Form
 }
 
 /// The flags that are stopped in a version, and that a later one has resumed or stopped anew.
-fn ended_stops(directory: &Directory, at: &EnvironmentRef, version: Version) -> Vec<Id> {
+fn ended_stops(directory: &Directory, at: &EnvironmentRef, version: Version, served: &Index) -> Vec<Id> {
     let next: BTreeMap<_, _> =
-        directory.releases(at, version + 1..Version::MAX).rev().flat_map(|it| actions(it)).collect();
+        directory.releases(at, version + 1..Version::MAX).rev().flat_map(|it| switchings(it)).collect();
     if next.is_empty() {
         return Vec::new();
     }
-    let last: BTreeMap<_, _> = directory.releases(at, 0..version + 1).flat_map(|it| actions(it)).collect();
-    // The history may have dropped the release of the stop.
-    let ended =
-        next.into_iter().filter(|(id, next)| *next == Action::Resume || last.get(id) == Some(&Action::Stop));
+    let last: BTreeMap<_, _> = directory.releases(at, 0..version + 1).flat_map(|it| switchings(it)).collect();
+    let ended = next.into_iter().filter(|(id, next)| {
+        let follows_stop = last.get(id) == Some(&Some(Action::Stop));
+        let precedes_resume = *next == Some(Action::Resume);
+        if served.format() == Format::Json {
+            // It has no mark, and a stop or a resume that changes no value makes no release. So either one proves nothing.
+            // A stop that is in force would know this version if it had replaced the earlier one.
+            let is_stopped = || directory.pins(at).any(|(_, pin)| pin.stop.is_some() && pin.id == *id);
+            follows_stop && (precedes_resume || *next == Some(Action::Stop) && !is_stopped())
+        } else {
+            // A stopped flag without a mark was written as off.
+            has_stop_record(served, id) && (follows_stop || precedes_resume)
+        }
+    });
     ended.map(|(id, _)| id).collect()
+}
+
+/// The flags that a release switches, adds or deletes, each with its stop or its resume if that is the cause.
+fn switchings(release: &Release) -> BTreeMap<Id, Option<Action>> {
+    let changed = release.provenance.changed.iter().flat_map(|changed| &changed.first);
+    let edits = changed.filter(|it| it.edit != ObjectEdit::Set).map(|it| (it.id.clone(), None));
+    edits.chain(actions(release).map(|(id, action)| (id, Some(action)))).collect()
 }
 
 /// The flags whose stop has ended with their deletion after a version, unless somebody has written them again since. Each

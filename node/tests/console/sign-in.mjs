@@ -199,7 +199,7 @@ try {
   await click(phone, "Continue");
   await enterPassword(phone, "ada");
   assert.deepEqual(await exited, [0, null]);
-  await as(envOf("ada"), "flag", "enable", "shop/live", "checkout");
+  await as(envOf("ada"), "flag", "resume", "shop/live", "checkout");
   assert.match((await newest()).author, /^ada@example\.com /);
 
   step("a pipeline signs in with a token of the provider");

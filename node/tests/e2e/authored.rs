@@ -146,6 +146,17 @@ fn version_after_a_resume_that_changed_nothing_keeps_its_switch() {
 }
 
 #[test]
+fn aborted_deletion_of_a_stopped_flag_leaves_its_switch_alone() {
+    let team = Team::staged("authored-aborted");
+    for line in ["flag stop ENV cart", "flag delete ENV cart", "rollout abort ENV --reason wrong"] {
+        team.bob.run(line).ok();
+    }
+    assert_eq!(team.cart_and_price(), (false, 10));
+    team.bob.run("flag resume ENV cart --now --reason fixed").ok();
+    assert_eq!(team.cart_and_price(), (true, 10));
+}
+
+#[test]
 fn schema_judges_the_value_that_a_resume_would_serve() {
     let shop = with_limit("authored-schema");
     shop.run("flag stop ENV limit --value 0").ok();

@@ -47,9 +47,11 @@ impl Pins<'_> {
     /// What a rollback to this release brings back. A flag that was deleted while it was stopped keeps the value of its stop.
     pub(super) async fn restored_forms(&self, release: &Release) -> Result<Forms, WriteError> {
         let mut forms = self.forms(release).await?;
+        let pins = self.all();
         let mut by_version = BTreeMap::<_, Vec<_>>::new();
         for (id, last) in deleted_while_stopped(self.directory, &self.write.at, release.version) {
-            if forms.authored.get(&id).is_some() {
+            // The stop of a deletion that is still rolling out has not ended.
+            if forms.authored.get(&id).is_some() && stop_of(&pins, &id).is_none() {
                 by_version.entry(last).or_default().push(id);
             }
         }

@@ -11,6 +11,7 @@
 //! | [`lost_stops`] | the stops that a client has, and a restored backup lacks |
 //! | [`stop_values`] | the value that a stop gives, if that is known |
 //! | [`pins`] | what a write does to pins, and what they do to the write |
+//! | [`merge`] | the merge of two people's changes of one object |
 //! | [`mitigation`] | whether a change only moves users toward safe values |
 //! | [`checks`] | the limits on what one publish changes |
 //! | [`description`] | one line about the change of an object |
@@ -32,6 +33,7 @@ pub mod findings;
 pub mod formats;
 pub mod json;
 pub mod lost_stops;
+pub mod merge;
 pub mod mitigation;
 pub mod objects;
 pub mod pins;

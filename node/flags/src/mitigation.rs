@@ -66,6 +66,11 @@ pub fn is_safer(old: &Index, new: &Index) -> bool {
         })
 }
 
+/// Whether the rules of a flag provably give each user the same value in both documents.
+pub(crate) fn gives_the_same(one: &Index, other: &Index, id: &Id) -> bool {
+    Compass::new(&[]).of_rules(one, other, id, None) == Some(Direction::Neutral)
+}
+
 /// Whether its rules apply, and give all users its known safe value false. A switch that is off could hide any rules.
 fn is_for_nobody(index: &Index, id: &Id) -> bool {
     is_safe_when_off(index, id)

@@ -51,6 +51,19 @@ pub(crate) fn canonical_at(node: Node<'_>, depth: usize, sorts: bool) -> String 
     }
 }
 
+/// Sets or removes the field at this path. `None` if the object lacks the map that has the field.
+pub(crate) fn set_field(object: Node<'_>, path: &[String], json: Option<&str>) -> Option<String> {
+    if object.kind() != Kind::Object {
+        return None;
+    }
+    let (key, rest) = path.split_first()?;
+    let value = match rest {
+        [] => json.map(str::to_owned),
+        _ => Some(set_field(object.member(key)?, rest, json)?),
+    };
+    Some(Layout::default().set(object, None, &[(key.into(), value)]))
+}
+
 /// The length of JSON without whitespace.
 pub(crate) fn compact_bytes(json: &str) -> usize {
     Layout::default().write(json).len()

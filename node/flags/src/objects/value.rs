@@ -10,7 +10,7 @@ use meridian_model::pin::{Field, ValueHash};
 use meridian_model::{Format, Shown};
 
 use super::{Id, Index, STOP_RECORD, Type};
-use crate::json::text::{Layout, canonical, canonical_at, in_order, rewrite};
+use crate::json::text::{Layout, canonical, canonical_at, in_order, rewrite, set_field};
 use crate::json::{Kind, Node};
 
 /// Deeper values count as one field, because each level reads its text again.
@@ -33,7 +33,7 @@ pub enum Values {
 }
 
 /// The canonical JSON of an object, with its conditions in place. `None` if the document lacks it.
-#[derive(Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ObjectValue(pub(crate) Option<String>);
 
 impl ObjectValue {
@@ -42,13 +42,20 @@ impl ObjectValue {
         let ignored = (index.structure().volatile)(object.of_type);
         let text = index.text(object);
         let root = Node::of(&text);
-        if object.of_type == Type::Entry {
-            return Self(Some(in_order(&text)));
-        } else if root.kind() != Kind::Object {
-            return Self(Some(canonical(&text)));
+        if object.of_type == Type::Entry || root.kind() != Kind::Object {
+            return Self::new(object.of_type, &text);
         }
         let kept = rewrite(root, |key, value| (!ignored.contains(&key)).then(|| value.text().into()), &[]);
         Self(Some(canonical(&kept)))
+    }
+
+    pub(crate) fn new(of_type: Type, json: &str) -> Self {
+        Self(Some(if of_type == Type::Entry { in_order(json) } else { canonical(json) }))
+    }
+
+    /// The object with another value at this path. `None` if it lacks the map that has the field.
+    pub(crate) fn with(&self, path: &[String], value: Option<Node<'_>>) -> Option<Self> {
+        Some(Self(Some(set_field(self.root()?, path, value.map(Node::text))?)))
     }
 
     pub fn size_bytes(&self) -> usize {
@@ -91,7 +98,7 @@ impl ObjectValue {
         fields
     }
 
-    fn at(&self, path: &[String]) -> Option<Node<'_>> {
+    pub(crate) fn at(&self, path: &[String]) -> Option<Node<'_>> {
         path.iter().try_fold(self.root()?, |node, key| node.member(key))
     }
 

@@ -11,8 +11,8 @@ use crate::checks::new_faults;
 use crate::edits::{self, Change};
 use crate::findings::Finding;
 use crate::formats::Options;
-use crate::json::text::Layout;
-use crate::json::{Kind, Node};
+use crate::json::Node;
+use crate::json::text::set_field;
 use crate::objects::{Id, Index, ObjectValue};
 
 /// How much of an object one round keeps.
@@ -119,17 +119,4 @@ fn with_fields(next: &Index, from: &Index, id: &Id, pins: &[&Pin]) -> Option<Str
         }
     }
     Some(text)
-}
-
-/// `None` if the object lacks the map that has the field.
-fn set_field(object: Node<'_>, path: &[String], json: Option<&str>) -> Option<String> {
-    if object.kind() != Kind::Object {
-        return None;
-    }
-    let (key, rest) = path.split_first()?;
-    let value = match rest {
-        [] => json.map(str::to_owned),
-        _ => Some(set_field(object.member(key)?, rest, json)?),
-    };
-    Some(Layout::default().set(object, None, &[(key.into(), value)]))
 }

@@ -55,10 +55,15 @@ fn first_segments(text: &str) -> Vec<&str> {
     segments
 }
 
-/// Pairs of importing and imported top-level modules. Follows the re-exports of `lib.rs` and skips tests.
+/// Pairs of importing and imported top-level modules. Follows the re-exports of the root and skips tests.
 fn imports(src: &str) -> BTreeSet<(String, String)> {
     let src = root().join(src);
-    let lib = code(&fs::read_to_string(src.join("lib.rs")).unwrap());
+    let module = src.file_name().unwrap().to_str().unwrap();
+    let (lib, prefix) = match module {
+        "src" => (src.join("lib.rs"), "crate::".to_owned()),
+        _ => (src.with_extension("rs"), format!("crate::{module}::")),
+    };
+    let lib = code(&fs::read_to_string(lib).unwrap());
     let mut exporters = BTreeMap::new();
     for export in lib.split(';').filter_map(|item| Some(item.split_once("use ")?.1)) {
         let mut names = words(export).filter(|word| !["crate", "self"].contains(word));
@@ -72,8 +77,8 @@ fn imports(src: &str) -> BTreeSet<(String, String)> {
         if path.iter().any(|part| ["test", "tests", "testing"].iter().any(|end| part.ends_with(end))) {
             continue;
         }
-        let code = code(&source).replace(&"super::".repeat(path.len()), "crate::");
-        for name in code.split("crate::").skip(1).flat_map(first_segments) {
+        let code = code(&source).replace(&"super::".repeat(path.len()), &prefix);
+        for name in code.split(&prefix).skip(1).flat_map(first_segments) {
             let is_module = lib.contains(&format!("mod {name};"));
             let module = if is_module { &name } else { exporters.get(name).unwrap_or(&name) };
             imports.insert((path[0].to_owned(), (*module).to_owned()));
@@ -85,7 +90,9 @@ fn imports(src: &str) -> BTreeSet<(String, String)> {
 
 #[test]
 fn top_level_modules_have_no_import_cycle() {
-    for src in ["node/flags/src", "node/serve/src", "node/control/src", "replication/src"] {
+    for src in
+        ["node/flags/src", "node/serve/src", "node/control/src", "node/control/src/writes", "replication/src"]
+    {
         let mut imports = imports(src);
         assert!(imports.len() > 10, "the imports of {src} were not found");
         // An import on a cycle has both a predecessor and a successor.

@@ -76,6 +76,7 @@ mod meridian {
                     Self {
                         fact: fact.to_owned(),
                         remedies: remedies.iter().copied().map(i32::from).collect(),
+                        ..Self::default()
                     }
                 }
 

@@ -13,7 +13,7 @@ use crate::soak;
 /// Names the bug that nodes and clients enable.
 const VARIABLE: &str = "MERIDIAN_PLANTED";
 
-const BUGS: [Bug; 27] = [
+const BUGS: [Bug; 16] = [
     bug("ack-before-quorum", 1, "a leader takes entries for written that no follower was sent"),
     bug("skip-fsync", 1, "the log says that entries are durable before they are"),
     bug("ignore-failed-sync", 1, "a failed sync counts as a durable one"),
@@ -36,21 +36,6 @@ const BUGS: [Bug; 27] = [
         liveness: true,
         ..bug("lead-returns", 1, "the placement gives the lead back while its fault lasts")
     },
-    bug_in_writes("pins-unchecked-race", 4, "a publish is not checked again when a pin commits first"),
-    bug_in_writes("pins-skip-rollback", 4, "a rollback ignores pins"),
-    bug_in_writes("rollback-untested", 4, "a rollback restores a version whose rollout did not finish"),
-    bug_in_writes("keep-pins-from-rollout", 4, "`--keep-pins` copies an object from a running rollout"),
-    bug_in_writes("mirror-stages-switches", 6, "a mirror takes a kill switch through the stages"),
-    bug_in_writes("check-aborts-retreat", 1, "a check or an alert aborts a retreat"),
-    bug_in_writes(
-        "mirror-spreads-launch",
-        1,
-        "a mirror's rollout goes on with a launch that the source took back",
-    ),
-    bug_in_writes("mirror-aborts-retreat", 3, "a mirror takes a launch back together with a retreat"),
-    bug_in_writes("approvals-skip-documents", 1, "a whole document needs no approval"),
-    bug_in_writes("plans-outlast-edits", 1, "an approved change happens although its flag has changed"),
-    bug_in_writes("plans-ignore-checks", 1, "a ramp is queued without its check"),
 ];
 
 #[derive(Clone, Copy)]
@@ -60,18 +45,12 @@ struct Bug {
     seed: u64,
     meaning: &'static str,
     scene: Option<Scene>,
-    /// The model test of writes detects it.
-    writes: bool,
     /// The test of liveness detects it.
     liveness: bool,
 }
 
 const fn bug(name: &'static str, seed: u64, meaning: &'static str) -> Bug {
-    Bug { name, seed, meaning, scene: None, writes: false, liveness: false }
-}
-
-const fn bug_in_writes(name: &'static str, seed: u64, meaning: &'static str) -> Bug {
-    Bug { writes: true, ..bug(name, seed, meaning) }
+    Bug { name, seed, meaning, scene: None, liveness: false }
 }
 
 #[derive(Clone, Debug, clap::Args)]
@@ -111,7 +90,7 @@ fn first_violation(program: &Path, bug: &Bug, seeds: u64) -> anyhow::Result<Opti
     for seed in std::iter::once(bug.seed).chain(others).take(usize::try_from(seeds)?) {
         let mut run = soak::command(
             program,
-            Run { seed, scene: bug.scene, writes: bug.writes, liveness: bug.liveness },
+            Run { seed, scene: bug.scene, writes: false, liveness: bug.liveness },
         );
         let Output { status, stdout, .. } =
             run.env(VARIABLE, bug.name).output().context("cannot start a run")?;

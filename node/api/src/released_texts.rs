@@ -49,6 +49,11 @@ pub fn would_only_hold(signal: &str, verdict: &str) -> bool {
     verdict.strip_prefix(signal).is_some_and(|rest| rest.starts_with(WOULD_HOLD))
 }
 
+/// The person in the stored author of a release, which ends with the id of their token.
+pub fn actor_name(author: &str) -> &str {
+    author.strip_suffix(')').and_then(|rest| rest.rsplit_once(" (")).map_or(author, |(name, _)| name)
+}
+
 /// The operator's part of the stored message of a change of objects, which begins with what was done.
 pub fn operator_message(message: &str) -> &str {
     message.split_once(": ").map_or("", |(_, own)| own)

@@ -9,11 +9,11 @@ use tonic::metadata::MetadataValue;
 use tonic::{Code, Status};
 
 mod advice;
+pub(crate) mod objections;
 mod writes;
 
 pub(crate) use advice::{advice_of, with_advice};
 pub(crate) use meridian_serve::grpc::status::*;
-pub(crate) use writes::pinned;
 
 /// The metadata in which a follower names the leader.
 pub(crate) const LEADER_HEADER: &str = "meridian-leader";
@@ -66,7 +66,7 @@ pub(crate) fn members(error: &ChangeError) -> Status {
             let advice = released_texts::advice(reason::MEMBER_RULES, &text);
             with_advice(
                 with_findings(Code::FailedPrecondition, reason::MEMBER_RULES, text, &findings),
-                &advice,
+                advice,
             )
         }
         ChangeError::Busy => because(Code::Aborted, reason::CHANGE_UNDER_WAY, text),

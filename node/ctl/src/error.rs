@@ -8,10 +8,10 @@ use meridian_client::proto::{reason, rule};
 use meridian_client::{Accept, Error};
 use serde::Serialize;
 
-use crate::exit;
 use crate::format::DocumentFormat;
 use crate::names::EnvironmentName;
 use crate::text::{clean, millis, shell_word, span};
+use crate::{exit, remedies};
 
 /// Applies to text only. JSON lists all findings.
 const MAX_FINDINGS_SHOWN: usize = 30;
@@ -28,6 +28,9 @@ pub(crate) struct CommandError {
     reason: Box<str>,
     pub(crate) message: String,
     hint: String,
+    /// The further objections against a write.
+    #[serde(skip_serializing_if = "<[_]>::is_empty")]
+    also: Box<[String]>,
     findings: Box<[FindingView]>,
     request_id: Option<Box<str>>,
     /// Set with `busy`, if the node gave a time.
@@ -104,6 +107,7 @@ impl CommandError {
             reason: Box::default(),
             message: message.into(),
             hint: String::new(),
+            also: Box::default(),
             findings: Box::default(),
             request_id: None,
             retry_after_ms: None,
@@ -160,6 +164,10 @@ impl CommandError {
         Self { hint: hint.into(), ..self }
     }
 
+    pub(crate) fn also(self, also: Box<[String]>) -> Self {
+        Self { also, ..self }
+    }
+
     pub(crate) fn exit_code(&self) -> u8 {
         self.code.exit_code()
     }
@@ -187,6 +195,9 @@ impl CommandError {
         }
         if !self.hint.is_empty() {
             let _ = write!(text, "\nhint: {}", self.hint);
+        }
+        for other in &self.also {
+            let _ = write!(text, "\nalso: {other}");
         }
         text
     }
@@ -249,13 +260,11 @@ impl CommandError {
                     }
                     reason::ABANDONED => (Kind::Failed, SETTLED_HINT.to_owned()),
                     reason::FORMAT_CHANGE | reason::UNACCEPTED_CHANGE => {
-                        let names: Vec<_> = findings.iter().filter_map(|it| it.rule.rsplit('/').next()).collect();
+                        let names = findings.iter().filter_map(|it| it.rule.rsplit('/').next());
                         // The log refuses a concurrent change of the format without findings.
-                        let names = if names.is_empty() { "format".to_owned() } else { names.join(",") };
+                        let names = names.chain(findings.is_empty().then_some("format"));
                         let kind = if reason == reason::FORMAT_CHANGE { Kind::Failed } else { Kind::DocumentRefused };
-                        let mut accepts = names.split(',').filter_map(Accept::of_rule);
-                        let why = if accepts.any(|it| it.is_policy_check()) { " --reason TEXT" } else { "" };
-                        (kind, format!("if that is intended, add `--accept {names}{why}`"))
+                        (kind, remedies::accept(names))
                     }
                     reason::ROLLOUT_RUNNING | reason::ROLLOUT_MOVED | reason::APPROVAL_NEEDED => (Kind::VersionConflict, String::new()),
                     reason::SCHEMA_REFUSED => {

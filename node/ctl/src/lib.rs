@@ -26,6 +26,7 @@ mod input;
 mod names;
 mod output;
 mod pipeline;
+mod remedies;
 pub mod script;
 mod shell;
 mod table;

@@ -12,8 +12,8 @@ use crate::edits::{self, Change};
 use crate::formats::{self, stopping};
 use crate::json::text::Layout;
 use crate::json::{Kind, Node};
-use crate::mitigation::gives_the_same;
-use crate::objects::{Id, Index, ObjectValue, STOP_RECORD, Type, switch};
+use crate::mitigation::{Compass, gives_the_same};
+use crate::objects::{Id, Index, ObjectValue, STOP_RECORD, Type, changed_ids, switch};
 use crate::{rules, stops};
 
 /// The members that decide what a flag or a segment gives, in all formats that have rules.
@@ -97,13 +97,15 @@ pub(crate) fn merged_path<'a>(id: &str, path: &'a [String]) -> &'a [String] {
 pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
     let (theirs, mine) = (Form::of(current, id), Form::of(sent, id));
     let mut edited: BTreeMap<_, _> = base.0.iter().map(|(path, fields)| (&path[..], &fields[..])).collect();
-    let as_it_is = theirs.is_on.and_then(|is_on| switch_field(id, is_on));
+    let as_it_is = mine.is_on.and(theirs.is_on).and_then(|is_on| switch_field(id, is_on));
     let switch = as_it_is.and_then(|now| Some((edited.remove(&now.path[..])?, now)));
     let is_switched = switch.is_some_and(|(fields, now)| !fields.contains(&now));
     // A later edit has brought these fields back.
     edited.retain(|_, fields| !theirs.has_old_value(id, fields));
 
-    if mine.on == theirs.on && (!is_switched || mine.is_on == theirs.is_on) || edited.is_empty() && !is_switched {
+    if mine.on == theirs.on && (!is_switched || mine.is_on == theirs.is_on)
+        || edited.is_empty() && !is_switched
+    {
         return Merged::Sent;
     } else if edited.get(&[][..]).is_some_and(|fields| mine.has_old_value(id, fields)) {
         return Merged::Text(theirs.text.unwrap_or_else(|| "null".to_owned()));
@@ -112,7 +114,8 @@ pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
         return Merged::Conflict(Vec::new());
     };
     let has_rules = rules::abilities(sent.format()).is_some();
-    let is_deciding = |path: &[String]| has_rules && path.first().is_none_or(|key| DECIDING.contains(&&**key));
+    let is_deciding =
+        |path: &[String]| has_rules && path.first().is_none_or(|key| DECIDING.contains(&&**key));
     let is_same = |one: &ObjectValue, other: &ObjectValue| {
         alone(sent, id, one).zip(alone(sent, id, other)).is_some_and(|(a, b)| gives_the_same(&a, &b, id))
     };
@@ -147,6 +150,24 @@ pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
     })
 }
 
+/// The objects in which `sent` brings back a value that the change from `then` to `current` has replaced, unless that only
+/// moves users to the safe value. This blocks.
+pub fn undone(then: &Index, current: &Index, sent: &Index) -> Vec<Id> {
+    let compass = Compass::new(&[]);
+    let changed = changed_ids(then, current).into_iter().map(|changed| changed.id);
+    let is_undone = |id: &Id| {
+        let [before, now, next] = [then, current, sent].map(|index| ObjectValue::of(index, id));
+        // A file without the flag has no old value, unless the flag is new.
+        let is_back = |field: &Field| {
+            next.has(&field.path, field.was) && (next.root().is_some() || field.path.is_empty())
+        };
+        now.digest() != next.digest()
+            && before.fields_changed_in(&now).iter().any(is_back)
+            && !compass.is_safer(current, sent, id)
+    };
+    changed.filter(|id| current.differs(sent, id) && is_undone(id)).collect()
+}
+
 /// One side's form of an object.
 struct Form {
     /// `None` if the document lacks the object.
@@ -163,7 +184,8 @@ impl Form {
         let object = index.get(id);
         let as_written = ObjectValue::of(index, id);
         let map = as_written.root().filter(|root| root.kind() == Kind::Object);
-        let is_on = object.zip(map).and_then(|(object, map)| switch::get(object.of_type, map).and(object.enabled));
+        let is_on =
+            object.zip(map).and_then(|(object, map)| switch::get(object.of_type, map).and(object.enabled));
         let on = match object.zip(map) {
             Some((object, map)) if is_on == Some(false) => {
                 ObjectValue::new(object.of_type, &stops::enabled(object.of_type, map, Layout::default()))

@@ -53,17 +53,7 @@ pub fn known_safe_value(index: &Index, id: &Id) -> Option<String> {
 /// it trusts no guess and no named value, because it lets one person skip an approval.
 pub fn is_safer(old: &Index, new: &Index) -> bool {
     let compass = Compass::new(&[]);
-    old.format() == new.format()
-        && changed_ids(old, new).iter().all(|changed| {
-            let id = &changed.id;
-            let was_boolean = old.get(id).is_none() || is_safe_when_off(old, id);
-            was_boolean && is_for_nobody(new, id)
-                || known_safe_value(old, id).is_some_and(|safe| {
-                    known_safe_value(new, id).as_ref() == Some(&safe)
-                        && compass.direction(old, new, id) == Direction::Mitigation
-                        && !may_launch_another(old, id, &safe)
-                })
-        })
+    old.format() == new.format() && changed_ids(old, new).iter().all(|it| compass.is_safer(old, new, &it.id))
 }
 
 /// Whether the rules of a flag provably give each user the same value in both documents.
@@ -91,6 +81,17 @@ impl<'a> Compass<'a> {
     pub fn is_mitigation(&self, old: &Index, new: &Index) -> bool {
         let directions = changed_ids(old, new).into_iter().map(|it| self.direction(old, new, &it.id));
         directions.max() == Some(Direction::Mitigation)
+    }
+
+    /// [`is_safer`] for one object.
+    pub(crate) fn is_safer(&self, old: &Index, new: &Index, id: &Id) -> bool {
+        let was_boolean = old.get(id).is_none() || is_safe_when_off(old, id);
+        was_boolean && is_for_nobody(new, id)
+            || known_safe_value(old, id).is_some_and(|safe| {
+                known_safe_value(new, id).as_ref() == Some(&safe)
+                    && self.direction(old, new, id) == Direction::Mitigation
+                    && !may_launch_another(old, id, &safe)
+            })
     }
 
     /// The direction of one object. The old document names the safe value, so that a launch cannot declare itself safe.

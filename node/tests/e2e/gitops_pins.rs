@@ -70,7 +70,7 @@ fn git_revert_aborts_rollout_whatever_else_is_refused() {
     assert_eq!(at.run("apply --plan DIR/plan.json").ok(), "");
 
     at.run("flag disable ENV cart --now --reason INC-1").ok();
-    commit(&at, shop(10, 1)).says("apply DIR", 4, &["aborted the rollout of undo/live version 6"]);
+    commit(&at, shop(10, 1)).says("apply DIR", 0, &["aborted the rollout of undo/live version 6"]);
     assert_eq!((at.served(), pins(&at)), (without_cart(shop(10, 1)), vec![json!("entry/cart")]));
 }
 
@@ -118,7 +118,7 @@ fn only_agreement_of_files_ends_kill_switch() {
     at.run("flag disable ENV cart --message INC-1").ok();
     at.write(".fix", without_cart(shop(10, 2)));
     at.run("publish ENV DIR/.fix --format json").ok();
-    at.run("apply DIR").fails(4, &["entry/cart", "INC-1"]);
+    at.says("apply DIR", 0, &["entry/cart: it stays off", "INC-1"]);
 
     commit(&at, without_cart(shop(10, 2))).says("plan DIR", 0, &["other pins: entry/cart (off)"]);
     at.says("apply DIR", 0, &["the pin of entry/cart has ended"]);
@@ -131,7 +131,21 @@ fn kill_switch_outlasts_aborted_apply_over_it() {
     at.run("flag disable ENV cart --now --reason INC-1").ok();
     at.run("apply DIR --over cart").ok();
     at.run("rollout abort ENV --reason early").ok();
-    at.run("apply DIR --again").fails(4, &["INC-1", "--over entry/cart"]);
+    at.says("apply DIR --again", 0, &["entry/cart: it stays off", "INC-1"]);
+    assert_eq!(at.served(), without_cart(shop(10, 1)));
+}
+
+#[test]
+fn commit_that_switches_a_flag_on_is_not_dropped_for_a_disabling() {
+    for (project, edits) in [("launch", &["disable"][..]), ("launch-tried", &["enable", "disable"])] {
+        let at = applied(project);
+        at.run("rollout use ENV now").ok();
+        commit(&at, without_cart(shop(10, 1))).run("apply DIR").ok();
+        for edit in edits {
+            at.run(&format!("flag {edit} ENV cart")).ok();
+        }
+        commit(&at, shop(10, 1)).run("apply DIR").fails(4, &["--over entry/cart"]);
+    }
 }
 
 #[test]
@@ -141,12 +155,13 @@ fn first_apply_keeps_earlier_edits() {
     at.run("rollout use ENV now").ok();
     at.write(".edit", json!({format!("entry/{name}"): 2}));
     at.run("object set ENV DIR/.edit").ok();
-    commit(&at, json!({name: 1})).says(
+    commit(&at, json!({name: 1})).says("plan DIR", 0, &["the pinned change stays"]);
+    commit(&at, json!({name: 3})).says(
         "plan DIR",
         2,
         &["by hand in version 2", "needs --over 'entry/a $(b)'\n"],
     );
-    at.run("apply DIR").fails(4, &["--over 'entry/a $(b)'", "--keep-pins"]);
+    at.run("apply DIR").fails(4, &["--over 'entry/a $(b)'"]);
     commit(&at, json!({name: 2, "c": 1})).says("apply DIR", 0, &["c: added, 1"]);
 }
 
@@ -154,20 +169,19 @@ fn first_apply_keeps_earlier_edits() {
 fn git_owns_some_flags_while_people_edit_others() {
     let at = applied("shared");
     at.admin.with_file("object set ENV FILE", &json!({"entry/chat": true})).ok();
-    commit(&at, shop(11, 1)).says(
-        "plan DIR --keep-pins --check",
-        0,
-        &["shop: price 10 → 11", "kept whatever these"],
-    );
+    commit(&at, shop(11, 1)).says("plan DIR --check", 0, &["shop: price 10 → 11", "stay whatever these"]);
     at.finish_rollout();
-    at.says("apply DIR --keep-pins", 0, &["shop: price 10 → 11"]);
+    at.says("apply DIR", 0, &["shop: price 10 → 11"]);
     at.finish_rollout();
     at.admin.with_file("object set ENV FILE --now --reason slow", &json!({"entry/chat": false})).ok();
-    at.says("plan DIR --keep-pins", 0, &["entry/chat"]);
-    at.run("apply DIR --keep-pins").ok();
+    at.says("plan DIR", 0, &["entry/chat"]);
+    at.run("apply DIR").ok();
     assert_eq!(["drift DIR --keep-pins", "drift DIR"].map(|line| at.run(line).code), [0, 2]);
     assert_eq!((&at.served()["chat"], &at.served()["shop"]["price"]), (&json!(false), &json!(11)));
-    at.run("apply DIR").fails(4, &["entry/chat"]);
+    let mut conflict = shop(11, 1);
+    conflict["chat"] = "soon".into();
+    commit(&at, conflict).run("apply DIR --keep-pins").fails(4, &["entry/chat"]);
+    assert_eq!(at.run("drift DIR --keep-pins").code, 2);
 }
 
 #[test]
@@ -177,6 +191,9 @@ fn object_with_two_pins_is_listed_once() {
     at.admin.with_file("object set ENV FILE --now --reason slow", &edit).ok();
     at.run("flag disable ENV cart --now --reason broken").ok();
     assert_eq!(pins(&at), ["entry/cart", "entry/cart"]);
+    let mut conflict = shop(10, 1);
+    conflict["cart"]["limit"] = 4.into();
+    commit(&at, conflict);
     for command in ["plan DIR", "drift DIR"] {
         let text = at.run(command).stdout;
         let pinned = text.lines().filter(|line| line.trim_start().starts_with("pinned ")).collect::<Vec<_>>();

@@ -44,7 +44,8 @@ fn gitops_document_needs_again_after_second_abort_and_after_replacement() {
     at.run("apply DIR --again").ok();
     at.run("publish ENV DIR/fix.json --format json --replace --again").ok();
     at.finish_rollout();
-    at.run("apply DIR").fails(5, &["--again", "by hand in version 8", "--over entry/v"]);
+    at.run("apply DIR").fails(5, &["--again"]);
+    at.says("apply DIR --again", 0, &["by hand in version 8"]);
 }
 
 #[test]
@@ -65,8 +66,8 @@ fn gitops_switch_by_hand_stays_until_file_has_it() {
     };
     apply([false, true, true]).ok();
     at.run("flag disable ENV new_search").ok();
-    apply([false, true, false]).fails(4, &["gate/new_search", "--over"]);
-    at.says("plan DIR", 2, &["gate/new_search off in version 3", "needs --over gate/new_search"]);
+    assert!(apply([false, true, false]).ok().contains("gate/new_search: it stays off"));
+    at.says("plan DIR", 0, &["gate/new_search off in version 3"]);
     at.says("drift DIR", 2, &["gate/new_search off in version 3"]);
     apply([false; 3]).ok();
     at.says("flag list ENV --off", 0, &["gate/checkout", "gate/new_search", "gate/staff_tools"]);
@@ -86,7 +87,7 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     assert_eq!(apply(2, true, "").ok(), "");
     at.says("plan DIR", 0, &["on its way", "is missing a manual change"]);
     at.finish_rollout();
-    apply(2, true, " --over v").fails(4, &["--over 'entry/grün'", "`--over v` has no effect"]);
+    at.says("apply DIR --over v", 0, &["entry/grün: it stays off", "`--over v` has no effect"]);
     apply(2, true, " --over v,grün").ok();
     at.finish_rollout();
 
@@ -94,9 +95,9 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     apply(3, false, "").ok();
     at.run("flag disable ENV grün --now --reason INC-2").ok();
     at.run("rollout abort ENV --reason wrong").ok();
-    let said = apply(4, true, " --again").fails(4, &["--over 'entry/grün'"]);
-    assert!(!said.contains("entry/v"), "{said}");
-    assert_eq!(at.served(), document(2, false));
+    assert!(apply(4, true, " --again").ok().contains("entry/grün: it stays off"));
+    at.finish_rollout();
+    assert_eq!(at.served(), document(4, false));
 }
 
 #[test]
@@ -116,7 +117,7 @@ fn gitops_recognizes_each_kind_of_change() {
         ("rollback ENV a --to 1", "a"),
     ] {
         at.run(&format!("object {change}")).ok();
-        at.run("apply DIR").fails(4, &[&format!("changed entry/{name} by hand in version")]);
+        at.says("apply DIR", 0, &[&format!("changed entry/{name} by hand in version")]);
         at.says(&format!("plan DIR --over {name}"), 2, &["has --over"]);
         at.run(&format!("apply DIR --over {name}")).ok();
     }

@@ -1,4 +1,5 @@
-//! Generated tests of the rule for overwriting, in each format: no file undoes an edit, and usual work needs no override.
+//! Generated tests of the rule for overwriting, in each format: no acknowledged change disappears, and only a
+//! conflict needs an override. `colleagues.rs` does the same for two editors, and `promotion.rs` for copies.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -63,7 +64,11 @@ impl Site {
             }),
             "statsig" => json!({
                 "type": "feature_gate", "entity": "feature_gate", "enabled": true, "defaultValue": false, "salt": "x",
-                "idType": "userID", "description": "x", "rules": [],
+                "idType": "userID", "description": "x",
+                "rules": [{
+                    "id": "r", "name": "r", "salt": "r", "idType": "userID", "passPercentage": 5, "returnValue": true,
+                    "conditions": [],
+                }],
             }),
             _ => json!({
                 "name": name, "enabled": true, "description": "x",
@@ -265,15 +270,143 @@ fn no_edit_disappears_without_an_override() {
 }
 
 #[test]
+fn git_beside_edits_loses_nothing_and_asks_only_about_conflicts() {
+    const ASPECTS: [Aspect; 4] = [Aspect::Existence, Aspect::Switch, Aspect::Field(0), Aspect::Field(1)];
+    for format in FORMATS {
+        let mut site = Site::new("merge", format);
+        let mut file = site.at.served();
+        site.apply(&file, "").ok();
+        // What people have edited, and git does not have.
+        let mut edited = BTreeSet::new();
+        for _ in 0..30 {
+            if site.random.bool() {
+                let (name, aspect, output) = site.edit();
+                site.check(output.code == 0, "an edit is refused");
+                edited.insert((name, aspect));
+                continue;
+            }
+            let before = site.at.served();
+            let (name, aspect) = if site.random.usize(..4) == 0 {
+                let name = site.random.choice(FLAGS).unwrap();
+                site.put(&mut file, name, site.flag(&before, name).cloned());
+                edited.retain(|(other, _)| *other != name);
+                (name, Aspect::Existence)
+            } else {
+                site.change(&mut file)
+            };
+            let mut output = site.apply(&file, "");
+            if output.code == 4 {
+                // A pin has only hashes, so it cannot tell what git had of a flag that was edited and then deleted.
+                let is_unknown = |name: &&str| {
+                    edited.contains(&(*name, Aspect::Existence))
+                        && site.flag(&file, name).is_some()
+                        && edited.iter().any(|(other, it)| other == name && matches!(it, Aspect::Field(_)))
+                };
+                let is_both = [aspect, Aspect::Existence].iter().any(|it| edited.contains(&(name, *it)));
+                let named = FLAGS.into_iter().filter(|name| output.stderr.contains(&format!("/{name}")));
+                let named: Vec<_> = named.collect();
+                let is_true = named.iter().all(|it| *it == name && is_both || is_unknown(it));
+                site.check(is_true && site.at.served() == before, "harmless work is refused");
+                edited.retain(|(name, _)| !named.contains(name));
+                output = site.apply(&file, &format!("--over {}", named.join(",")));
+            }
+            site.check(output.code == 0, "a file fails");
+            let served = site.at.served();
+            let mut differs = false;
+            for (flag, part) in FLAGS.into_iter().flat_map(|flag| ASPECTS.map(|part| (flag, part))) {
+                let [was, sent, is] = [&before, &file, &served].map(|it| site.observe(it, flag, part));
+                let is_edited = [part, Aspect::Existence].iter().any(|it| edited.contains(&(flag, *it)));
+                let is_committed = (flag, part) == (name, aspect);
+                site.check(!is_committed || is == sent, &format!("the commit of {flag} ({part:?}) is gone"));
+                site.check(
+                    is_committed || is == if is_edited { was } else { sent.clone() },
+                    &format!("{flag} ({part:?}) is wrong"),
+                );
+                differs |= is != sent;
+            }
+            let drift = site.at.run("drift DIR");
+            site.check(!differs || drift.code != 0, "drift hides an edit");
+            site.check(
+                !differs || format!("{}{}", output.stdout, output.stderr).contains("pin/kept"),
+                "apply hides an edit",
+            );
+        }
+    }
+}
+
+#[test]
+fn commit_switches_a_flag_off_that_was_disabled_and_enabled_by_hand() {
+    for format in FORMATS {
+        let mut site = Site::new("off", format);
+        let on = site.at.served();
+        site.apply(&on, "").ok();
+        site.at.run("flag disable ENV cart").ok();
+        let off = site.at.served();
+        site.at.run("flag enable ENV cart").ok();
+        site.apply(&off, "").ok();
+        site.check(site.observe(&site.at.served(), "cart", Aspect::Switch) == Some(false.into()), "it is on");
+        // Now git has it off, so the same file leaves an enabling alone.
+        site.at.run("flag enable ENV cart").ok();
+        site.apply(&off, "").ok();
+        site.check(site.observe(&site.at.served(), "cart", Aspect::Switch) == Some(true.into()), "it is off");
+    }
+}
+
+#[test]
+fn over_says_that_it_switches_a_flag_on() {
+    let mut site = Site::new("over", "json");
+    let mut file = site.at.served();
+    site.apply(&file, "").ok();
+    site.at.admin.with_file("flag set ENV FILE --merge", &json!({"cart": {"title": "by hand"}})).ok();
+    site.at.run("flag disable ENV cart").ok();
+    file["cart"]["title"] = "in git".into();
+    site.apply(&file, "")
+        .fails(4, &["switched entry/cart off", "switches the flag on, add: --over entry/cart"]);
+    let output = site.apply(&file, "--over cart");
+    assert!(output.stdout.contains("may switch the flag on"), "{}", output.stdout);
+    assert_eq!(site.at.served(), file);
+}
+
+#[test]
+fn publish_does_not_undo_that_of_a_colleague() {
+    for format in FORMATS {
+        let mut site = Site::new("two", format);
+        let (mut anns, mut bobs) = (site.at.served(), site.at.served());
+        let (name, _) = site.change(&mut anns);
+        site.put(&mut bobs, "chat", Some(site.new_flag("chat")));
+        let [ann, bob, _] = &site.authors;
+        ann.with_file("publish ENV FILE", &anns).ok();
+        let ways = [name, "-ann", "meridian rollback", "add: --expect-version 2"];
+        bob.with_file("publish ENV FILE", &bobs).fails(4, &ways);
+        assert_eq!(site.at.served(), anns);
+        bob.with_file("publish ENV FILE --expect-version 2", &bobs).ok();
+        // Her file lacks his new flag too, but one that has his changes passes.
+        ann.with_file("publish ENV FILE", &anns).fails(4, &["-bob", "--expect-version 3"]);
+        site.put(&mut bobs, "invoices", Some(site.new_flag("invoices")));
+        site.authors[0].with_file("publish ENV FILE", &bobs).ok();
+    }
+}
+
+#[test]
+fn refusal_names_all_objections() {
+    let site = Site::new("all", "flagd");
+    let mut file = site.at.served();
+    site.at.run("flag disable ENV cart").ok();
+    file["flags"]["search"]["targeting"] = json!({"iff": [true, "on"]});
+    let refusal = site.at.admin.with_file("publish ENV FILE", &file);
+    refusal.fails(4, &["add: --over flag/cart", "\nalso: ", "--accept fault"]);
+}
+
+#[test]
 fn usual_work_needs_no_override() {
     for format in FORMATS {
         let mut site = Site::new("usual", format);
-        // Only files, of which each is stale for the other.
+        // One person's files, of which each is stale for the other.
         let mut files = vec![site.at.served(); 2];
         for _ in 0..4 {
             let file = &mut files[site.random.usize(..2)];
             site.change(file);
-            let output = site.send("publish ENV FILE", file);
+            let output = site.at.admin.with_file("publish ENV FILE", file);
             site.must_pass(&output);
         }
         // Edits, and then `get` and `publish` as it suggests.

@@ -69,9 +69,10 @@ fn daily_edits_of_a_flag_keep_one_pin_and_give_no_warning() {
     }
     assert_eq!(team.pins(), ["entry/shop by_hand"]);
     team.ann.publish(14, 2, "").fails(4, &["pins-daily-bob", "entry/shop"]);
-    team.ann.publish(14, 2, "--keep-pins").says(&["pin/kept", "title 1 → 2"]);
+    team.ann.publish(14, 2, "--keep-pins").fails(4, &["pins-daily-bob", "entry/shop"]);
+    team.ann.publish(10, 2, "--keep-pins").says(&["pin/kept", "title 1 → 2"]);
     assert_eq!(team.served()["shop"], json!({"price": 13, "title": 2}));
-    team.ann.publish(14, 2, "--keep-pins").says(&["unchanged"]);
+    team.ann.publish(10, 2, "--keep-pins").says(&["unchanged"]);
     team.ann.publish(13, 3, "").ok();
     assert_eq!(team.pins(), NO_PINS);
 }

@@ -450,6 +450,9 @@ pub struct WriteResponse {
     /// Revision 5. The ids of the schemas that the write has changed.
     #[prost(string, repeated, tag = "28")]
     pub changed_schemas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Revision 6. With MODE_OBJECTIONS. The other fields describe the write as if it overrode them.
+    #[prost(message, repeated, tag = "29")]
+    pub objections: ::prost::alloc::vec::Vec<Objection>,
 }
 /// What the change of an object means for users. Only the first 100 changed objects have more than `change`.
 #[non_exhaustive]
@@ -2154,13 +2157,38 @@ pub struct SignInResponse {
 /// A status detail that may follow `meridian.admin.v1.Refusal`, in both services. The status message names commands and their
 /// options. With this detail, a program can offer the remedies in its own way.
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct Advice {
     /// For people: the status message without its remedies. Empty: show the status message.
     #[prost(string, tag = "1")]
     pub fact: ::prost::alloc::string::String,
     #[prost(enumeration = "Remedy", repeated, tag = "2")]
     pub remedies: ::prost::alloc::vec::Vec<i32>,
+    /// Revision 6. All that stands against a write, as far as it fits. The status is about the first, which has no fact here.
+    #[prost(message, repeated, tag = "3")]
+    pub objections: ::prost::alloc::vec::Vec<Objection>,
+}
+/// What one rule has against a write.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Objection {
+    /// As in `meridian.admin.v1.Refusal`.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// For people.
+    #[prost(string, tag = "2")]
+    pub fact: ::prost::alloc::string::String,
+    #[prost(enumeration = "Remedy", repeated, tag = "3")]
+    pub remedies: ::prost::alloc::vec::Vec<i32>,
+    /// The objects or the checks that a remedy has to name. Empty if they are more than 10, or too long.
+    #[prost(string, repeated, tag = "4")]
+    pub names: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// For REMEDY_EXPECT_VERSION, if the objection is about one version.
+    #[prost(uint64, tag = "5")]
+    pub version: u64,
+    /// REMEDY_OVER would also switch a flag on.
+    #[prost(bool, tag = "6")]
+    pub switches_on: bool,
 }
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -2257,6 +2285,8 @@ pub enum Mode {
     DryRun = 1,
     /// A dry run that lists the pins which stop the write, as PIN_EFFECT_STOPS, instead of refusing it.
     Plan = 2,
+    /// Revision 6. Like MODE_PLAN, but it lists each objection that has a remedy, and is refused only for the others.
+    Objections = 3,
 }
 impl Mode {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2268,6 +2298,7 @@ impl Mode {
             Self::Unspecified => "MODE_UNSPECIFIED",
             Self::DryRun => "MODE_DRY_RUN",
             Self::Plan => "MODE_PLAN",
+            Self::Objections => "MODE_OBJECTIONS",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2276,6 +2307,7 @@ impl Mode {
             "MODE_UNSPECIFIED" => Some(Self::Unspecified),
             "MODE_DRY_RUN" => Some(Self::DryRun),
             "MODE_PLAN" => Some(Self::Plan),
+            "MODE_OBJECTIONS" => Some(Self::Objections),
             _ => None,
         }
     }
@@ -2786,6 +2818,22 @@ pub enum Remedy {
     Accept = 7,
     /// Force the change of members. That overrides at least one of the findings.
     Force = 8,
+    /// Change the file.
+    Correct = 9,
+    /// Name the newest version in `expect_version`, which says that you have seen its changes.
+    ExpectVersion = 10,
+    /// Set `keep_pins`.
+    KeepPins = 11,
+    /// Name the objects in `over`.
+    Over = 12,
+    /// Let a colleague remove the pins, because this token cannot override them.
+    RemovePins = 13,
+    /// Let a colleague make the write, because this token cannot accept findings.
+    Colleague = 14,
+    /// Ask for an approval with WHEN_BUSY_QUEUE.
+    Queue = 15,
+    /// Roll the newest version back.
+    Rollback = 16,
 }
 impl Remedy {
     /// String value of the enum field names used in the ProtoBuf definition.
@@ -2803,6 +2851,14 @@ impl Remedy {
             Self::Again => "REMEDY_AGAIN",
             Self::Accept => "REMEDY_ACCEPT",
             Self::Force => "REMEDY_FORCE",
+            Self::Correct => "REMEDY_CORRECT",
+            Self::ExpectVersion => "REMEDY_EXPECT_VERSION",
+            Self::KeepPins => "REMEDY_KEEP_PINS",
+            Self::Over => "REMEDY_OVER",
+            Self::RemovePins => "REMEDY_REMOVE_PINS",
+            Self::Colleague => "REMEDY_COLLEAGUE",
+            Self::Queue => "REMEDY_QUEUE",
+            Self::Rollback => "REMEDY_ROLLBACK",
         }
     }
     /// Creates an enum from field names used in the ProtoBuf definition.
@@ -2817,6 +2873,14 @@ impl Remedy {
             "REMEDY_AGAIN" => Some(Self::Again),
             "REMEDY_ACCEPT" => Some(Self::Accept),
             "REMEDY_FORCE" => Some(Self::Force),
+            "REMEDY_CORRECT" => Some(Self::Correct),
+            "REMEDY_EXPECT_VERSION" => Some(Self::ExpectVersion),
+            "REMEDY_KEEP_PINS" => Some(Self::KeepPins),
+            "REMEDY_OVER" => Some(Self::Over),
+            "REMEDY_REMOVE_PINS" => Some(Self::RemovePins),
+            "REMEDY_COLLEAGUE" => Some(Self::Colleague),
+            "REMEDY_QUEUE" => Some(Self::Queue),
+            "REMEDY_ROLLBACK" => Some(Self::Rollback),
             _ => None,
         }
     }

@@ -140,7 +140,7 @@ impl Driver {
             self.write(Write { is_source: true, ..Write::new(write.by, What::Abort) }).await?;
             if plan.abort_suffices {
                 let is_served = matches!(&write.what, What::Document(sent) if *sent == self.model().settled);
-                ensure!(is_served || write.options.keep_pins, "the abort does not suffice for `{write}`");
+                ensure!(is_served || !plan.pins.is_empty(), "the abort does not suffice for `{write}`");
                 return Ok(());
             }
             write.options = Options { expect_version: Some(self.model().version()), ..write.options };

@@ -113,7 +113,7 @@ impl Model {
                 self.edit(field, value, false);
             }
             (Answer::Unchanged, What::Document(sent)) if self.stage.is_none() => {
-                ensure!(*sent == read.settled || write.options.keep_pins, "no region has that document");
+                ensure!(*sent == read.settled || write.merges(), "no region has that document");
                 self.follow_file(write, sent, &self.newest(), read);
             }
             (Answer::Unchanged, What::Document(sent)) => self.follow_file(write, sent, &self.newest(), read),
@@ -226,7 +226,10 @@ impl Model {
             ("no-rollout" | "rollout-moved", What::Abort) => self.stage.is_none(),
             ("rollout-moved" | "no-earlier-version", What::Rollback(None)) => true,
             ("version-conflict", _) => {
-                options.expect_version.is_some_and(|version| version != self.version())
+                let previous = self.history.values().nth_back(1);
+                let undoes_publish = matches!((what, previous), (What::Document(sent), Some(previous))
+                    if differences(previous, &self.newest()).iter().any(|it| sent.get(it) == previous.get(it)));
+                options.expect_version.map_or(undoes_publish && !write.is_source, |it| it != self.version())
             }
             ("id-list-conflict", What::List { expected, .. }) => *expected != self.list,
             _ => false,
@@ -290,6 +293,8 @@ impl Model {
                 done.kept.contains(&field.object),
                 "{field:?} is {value:?}, and the answer does not say so"
             );
+            let is_old = self.history.values().any(|old| old.get(&field) == wanted.get(&field));
+            ensure!(is_old || write.options.keep_pins, "`{write}` drops its own change of {field:?}");
             let is_tested = value == read.settled.get(&field) || (field.name, value) == (SWITCH, Some(&0));
             ensure!(
                 is_tested || has_stages && value == read.newest().get(&field),
@@ -301,7 +306,7 @@ impl Model {
         let replaces = write.pace == Pace::Replace && self.stage.is_some();
         let is_staged = has_stages && *result != self.settled && !self.history.is_empty();
         if is_document {
-            self.protections.judge_file(write, &newest, result)?;
+            self.protections.judge_file(write, &newest, result, |field| self.has_returned(field))?;
         } else if matches!(write.what, What::Rollback(_)) {
             self.protections.judge_rollback(write, wanted, result)?;
         }
@@ -323,7 +328,7 @@ impl Model {
         }
         if is_document && write.is_source && !has_stages && !write.options.keep_pins {
             // The pin of a disabled flag waits for a file that has the flag.
-            self.pinned.retain(|object| part(result, object).is_empty());
+            self.pinned.retain(|object| part(result, object).is_empty() || done.kept.contains(object));
         }
         if replaces {
             self.history.insert(done.version - 1, self.settled.clone());
@@ -352,6 +357,13 @@ impl Model {
                 self.protections.held.extend(seen.contains(&field).then_some((field, Some(write.by))));
             }
         }
+    }
+
+    /// Whether a field has a value that it had before, so that its edits may have cancelled each other.
+    fn has_returned(&self, field: Field) -> bool {
+        let mut values: Vec<_> = self.history.values().map(|document| document.get(&field)).collect();
+        values.dedup();
+        values.split_last().is_some_and(|(newest, earlier)| earlier.contains(newest))
     }
 
     fn take_back(&mut self, newest: &Values, result: &Values) {

@@ -155,6 +155,11 @@ impl Write {
         self.by == MIRROR
     }
 
+    /// Whether the cluster merges the edits into the file, instead of refusing it.
+    pub(super) fn merges(&self) -> bool {
+        self.is_source || self.options.keep_pins
+    }
+
     /// Whether a file may undo all that is pinned of an object. The model does not ask which versions its author has read.
     pub(super) fn overrides(&self, object: &str) -> bool {
         let Options { expect_version, over, keep_pins, .. } = self.options;

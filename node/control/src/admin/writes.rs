@@ -1,9 +1,10 @@
 //! Submits writes, and translates the plain `Publish` of `meridian.admin.v1`.
 
+use std::sync::Arc;
+
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats::change;
-use meridian_flags::pins::PinHit;
-use meridian_model::pin::Cause;
+use meridian_model::pin::{Cause, Pin};
 use meridian_model::{EnvironmentRef, Format};
 use meridian_proto::admin::{PublishRequest, PublishResponse};
 use meridian_serve::grpc::lookup;
@@ -11,7 +12,7 @@ use tonic::Status;
 
 use super::caller::Caller;
 use super::change::parse_request_id;
-use crate::writes::{Effect, Mode, Options, Receipt, What, Write, WriteError};
+use crate::writes::{Effect, Mode, Objection, Options, Receipt, What, Write, WriteError};
 use crate::{status, wire};
 
 pub(super) async fn submit(caller: &Caller, write: Write) -> Result<Receipt, Status> {
@@ -41,8 +42,8 @@ pub(super) async fn publish(caller: &Caller, request: PublishRequest) -> Result<
     };
     let answer = submit_if_ready(caller, &Write { at, id, what, options }).await?;
     let answer = answer.map_err(|error| match &error {
-        WriteError::Pinned { at, pins, unheld: None } => {
-            status::pinned(format!("{error}; {}", way_past_pins(caller, at, pins)), pins, None)
+        WriteError::Objections(all) if let Objection::Pinned { at, pins, unheld: None, .. } = &all[0] => {
+            status::objections::refused(format!("{error}; {}", way_past_pins(caller, at, pins)), all)
         }
         _ => error.into(),
     })?;
@@ -57,15 +58,13 @@ pub(super) async fn publish(caller: &Caller, request: PublishRequest) -> Result<
 }
 
 /// Tells a client that cannot name a pin how to pass it.
-fn way_past_pins(caller: &Caller, at: &EnvironmentRef, pins: &[PinHit]) -> String {
+fn way_past_pins(caller: &Caller, at: &EnvironmentRef, pins: &[Arc<Pin>]) -> String {
     if caller.operator.is_policy_only() {
         return format!(
             "keep that change, or ask a colleague to run `meridian pin remove {at} ID --reason TEXT`"
         );
     }
-    if pins.iter().all(|hit| hit.pin.is_of_list()) {
-        return format!("keep that change, or first run `meridian pin remove {at} ID --reason TEXT`");
-    } else if pins.iter().all(|hit| hit.pin.cause == Cause::TakenBack) {
+    if pins.iter().all(|pin| pin.cause == Cause::TakenBack) {
         return "correct the document, or use `meridian publish --again`".to_owned();
     }
     let head = caller.handle().catalog().view().directory.head(at);

@@ -39,7 +39,7 @@ pub(super) async fn client(
 /// Awaits a call of a [`client`]. A refusal keeps the leader's code and advice.
 pub(super) async fn call<T>(call: impl Future<Output = Result<T, Error>>) -> Result<T, Status> {
     with_details(call).await.map_err(|failed| {
-        status::with_advice(into_status(failed.error, failed.code), &failed.advice.unwrap_or_default())
+        status::with_advice(into_status(failed.error, failed.code), failed.advice.unwrap_or_default())
     })
 }
 

@@ -216,10 +216,11 @@ pub(super) fn refused(status: &Status) -> Response {
     let advice = status::advice_of(status);
     let fact = if advice.fact.is_empty() { status.message() } else { &advice.fact };
     let remedies = advice.remedies().map(|it| it.as_str_name().trim_start_matches("REMEDY_").to_lowercase());
+    let others = advice.objections.iter().skip(1).map(|other| &*other.fact);
     let findings: Vec<Value> = details.findings.into_iter().map(finding).collect();
     let body = json!({
         "error": status.message(), "hint": hint, "reason": details.reason, "findings": findings,
-        "fact": fact, "remedies": remedies.collect::<Value>(),
+        "fact": fact, "remedies": remedies.collect::<Value>(), "other_facts": others.collect::<Value>(),
         "quorum_lost": status.message().starts_with(meridian_client::Error::QUORUM_LOST),
     });
     ([CONNECTION_CLOSE], Refusal::with_body(code, status.message().to_owned(), body)).into_response()

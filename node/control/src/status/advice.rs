@@ -7,13 +7,25 @@ use tonic::Status;
 
 const TYPE_URL: &str = "type.googleapis.com/meridian.admin.v2.Advice";
 
-/// The trailers have the message twice already, and clients reject more than 8 KiB. Only refusals without findings have
-/// a fact.
-const MAX_FACT_BYTES: usize = 1 << 10;
+/// Clients reject trailers of more than 8 KiB.
+const MAX_TRAILER_BYTES: usize = 7_500;
 
-/// Adds the advice as the last detail, because a client may read only the first. Leaves it out if it is too long.
-pub(crate) fn with_advice(status: Status, advice: &Advice) -> Status {
-    if advice.remedies.is_empty() || advice.fact.len() > MAX_FACT_BYTES {
+/// Adds the advice as the last detail, because a client may read only the first. Leaves out what does not fit.
+pub(crate) fn with_advice(status: Status, mut advice: Advice) -> Status {
+    // The message is percent-encoded, and the details are in base64.
+    let message_bytes: usize =
+        status.message().bytes().map(|byte| if byte.is_ascii_graphic() { 1 } else { 3 }).sum();
+    let fits = |advice: &Advice| {
+        message_bytes + (status.details().len() + TYPE_URL.len() + advice.encoded_len()) * 4 / 3
+            < MAX_TRAILER_BYTES
+    };
+    while !fits(&advice) && advice.objections.len() > 1 {
+        advice.objections.pop();
+    }
+    if !fits(&advice) {
+        advice.objections.iter_mut().for_each(|objection| objection.names.clear());
+    }
+    if advice == Advice::default() || !fits(&advice) {
         return status;
     }
     let mut outer = tonic_types::Status::decode(status.details()).unwrap_or_default();
@@ -34,11 +46,11 @@ mod tests {
     use meridian_model::Refusal;
 
     use super::*;
-    use crate::writes::{Conflict, WriteError};
+    use crate::writes::{Conflict, Objection, WriteError};
 
     fn running(fact: &str) -> WriteError {
         let at = meridian_serve::adoption::parse("shop/live").expect("it names an environment");
-        WriteError::RolloutRunning { at, fact: fact.to_owned(), step: None }
+        Objection::RolloutRunning { at, fact: fact.to_owned(), step: None }.into()
     }
 
     #[test]
@@ -51,13 +63,14 @@ mod tests {
             let status = Status::from(error);
             let advice = advice_of(&status);
             assert!(!advice.fact.is_empty(), "{status}");
-            assert_eq!(advice, released_texts::advice("rollout-running", status.message()));
+            let released = released_texts::advice("rollout-running", status.message());
+            assert_eq!((advice.fact, advice.remedies), (released.fact, released.remedies));
         }
     }
 
     #[test]
     fn long_fact_fits_into_trailers() {
-        for bytes in [MAX_FACT_BYTES, 1_500] {
+        for bytes in [1_000, 1_500] {
             let fact = "é".repeat(bytes / 2);
             let status = Status::from(running(&fact));
             let wire_bytes = 3 * status.message().len() + status.details().len() * 4 / 3;

@@ -1,16 +1,14 @@
 //! Maps the errors of writes to gRPC statuses.
 
 use meridian_flags::findings::{Finding, rule};
-use meridian_flags::pins::PinHit;
-use meridian_model::pin::Cause;
 use meridian_proto::reason;
 use tonic::{Code, Status};
 
 use crate::status::{
-    advice_of, barrier, because, busy, invalid_document, object, propose, read, refusal, with_advice,
-    with_findings,
+    advice_of, barrier, because, busy, invalid_document, object, objections, propose, read, refusal,
+    with_advice, with_findings,
 };
-use crate::writes::{Conflict, WriteError, describe_pin};
+use crate::writes::{Conflict, WriteError};
 
 impl From<WriteError> for Status {
     fn from(error: WriteError) -> Self {
@@ -19,24 +17,10 @@ impl From<WriteError> for Status {
         let status = match error {
             WriteError::Invalid(_) => Self::invalid_argument(text),
             WriteError::InvalidDocument(findings) => invalid_document(&findings),
-            WriteError::Schema(findings) => with_findings(
-                Code::FailedPrecondition,
-                reason::SCHEMA_REFUSED,
-                "a schema does not allow this".to_owned(),
-                &findings,
-            ),
-            WriteError::Unaccepted { findings, .. } => {
-                let changes_format = findings.iter().any(|finding| finding.rule == rule::CHANGE_FORMAT);
-                let reason = if changes_format { reason::FORMAT_CHANGE } else { reason::UNACCEPTED_CHANGE };
-                with_findings(Code::FailedPrecondition, reason, text, &findings)
-            }
             WriteError::Object { error, document } => object(error, &document),
-            WriteError::Pinned { pins, unheld, .. } => pinned(text, &pins, unheld.as_deref()),
+            WriteError::Objections(objections) => return objections::refused(text, &objections),
             WriteError::Conflict(conflict) => self::conflict(conflict, text),
             WriteError::Refused(refused) => refusal(&refused),
-            WriteError::RolloutRunning { .. } => {
-                because(Code::FailedPrecondition, reason::ROLLOUT_RUNNING, text)
-            }
             WriteError::LaxPolicy { .. } | WriteError::NotAllowed(_) | WriteError::Revoked => {
                 Self::permission_denied(text)
             }
@@ -49,30 +33,15 @@ impl From<WriteError> for Status {
             WriteError::Propose { error, id } => propose(&error, id),
         };
         let advice = advice.unwrap_or_else(|| advice_of(&status));
-        with_advice(status, &advice)
+        with_advice(status, advice)
     }
-}
-
-/// Pins have no reason of their own, because released clients take an unknown one for a decision of the log.
-pub(crate) fn pinned(text: String, pins: &[PinHit], unheld: Option<&str>) -> Status {
-    let is_take_back = pins.iter().all(|hit| hit.pin.cause == Cause::TakenBack);
-    let reason = if is_take_back { reason::REVERTED_BEFORE } else { reason::OBJECT_CONFLICT };
-    let findings =
-        pins.iter().map(|PinHit { pin, .. }| Finding::error(rule::PIN_STOPS, describe_pin(pin)).at(&pin.id));
-    let unheld = unheld.map(|id| {
-        Finding::error(rule::STOP_UNFORCED, "the document cannot hold this kill switch".to_owned()).at(id)
-    });
-    with_findings(Code::FailedPrecondition, reason, text, &findings.chain(unheld).collect::<Vec<_>>())
 }
 
 fn conflict(conflict: Conflict, text: String) -> Status {
     let reason = match conflict {
         Conflict::NothingPublished(_) => return because(Code::NotFound, reason::NOTHING_PUBLISHED, text),
         Conflict::NotMirrored(_) => return because(Code::NotFound, reason::NOT_MIRRORED, text),
-        Conflict::Mirrored(_)
-        | Conflict::OtherSource { .. }
-        | Conflict::OffAtSource { .. }
-        | Conflict::AheadOfMirror { .. } => reason::MIRRORED,
+        Conflict::Mirrored(_) | Conflict::OtherSource { .. } => reason::MIRRORED,
         Conflict::QueueFull { .. } => return because(Code::ResourceExhausted, reason::LIMIT_REACHED, text),
         Conflict::Objects(objects) => {
             let findings: Vec<_> = objects
@@ -84,11 +53,7 @@ fn conflict(conflict: Conflict, text: String) -> Status {
         Conflict::UntestedObject(_) | Conflict::Undo { .. } | Conflict::UntestedVersion { .. } => {
             reason::ROLLOUT_RUNNING
         }
-        Conflict::NeedsApproval { .. } => reason::APPROVAL_NEEDED,
-        Conflict::AheadOfQueue { .. }
-        | Conflict::StoppedMeanwhile { .. }
-        | Conflict::Stopped { .. }
-        | Conflict::FinalChange { .. } => reason::OBJECT_CONFLICT,
+        Conflict::StoppedMeanwhile { .. } | Conflict::FinalChange { .. } => reason::OBJECT_CONFLICT,
         Conflict::TakenBack { .. } => reason::REVERTED_BEFORE,
         Conflict::JustTakenBack { .. } | Conflict::StopIsNewer { .. } | Conflict::FlagRolledBack { .. } => {
             reason::ROLLOUT_MOVED

@@ -14,28 +14,38 @@ use meridian_model::queue::ObjectChange;
 use meridian_model::queue::plan::{Clearance, DAY_MS};
 use meridian_model::rollout::Pace as LogPace;
 use meridian_model::{Document, Mutation, Role, Version};
-use meridian_replication::failpoint::planted;
 
-use super::attempt::{Attempt, Prepared};
-use super::{Author, Conflict, Kind, Mode, Pace, To, What, WriteError};
+use super::objection::WayToApproval;
+use super::proposal::{Attempt, Proposal};
+use super::{Author, Kind, Mode, Objection, Pace, To, What, WriteError};
 
-/// Records in the facts why the write needs no approval, or refuses it.
-pub(super) async fn clear(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Result<(), WriteError> {
+/// Records in the facts why the write needs no approval, or objects to it.
+pub(super) async fn clear(
+    attempt: &Attempt<'_>,
+    proposal: &mut Proposal,
+) -> Result<Option<Objection>, WriteError> {
     let at = &attempt.write.at;
-    let Some(mutation) = prepared.mutation.as_ref().filter(|it| !matches!(it, Mutation::Amend { .. })) else {
-        return Ok(());
+    let Some(mutation) = proposal.mutation.as_ref().filter(|it| !matches!(it, Mutation::Amend { .. })) else {
+        return Ok(None);
     };
     // A reader plans what a pipeline applies with another token.
     if !attempt.directory.needs_approvals(at) || attempt.write.options.mode == Mode::Plan {
-        return Ok(());
+        return Ok(None);
     }
-    let clearance = Box::pin(judge(attempt, mutation, prepared.receipt.undone_ms)).await?;
-    let clearance =
-        clearance.ok_or_else(|| Conflict::NeedsApproval { at: at.clone(), kind: attempt.write.kind() })?;
-    if let Some(facts) = &mut prepared.facts {
+    let Some(clearance) = Box::pin(judge(attempt, mutation, proposal.undone_ms)).await? else {
+        let way = match attempt.write.kind() {
+            Kind::Resume | Kind::Switch | Kind::Edit => WayToApproval::Queue,
+            Kind::Stop => WayToApproval::KnownValue,
+            Kind::Rollback => WayToApproval::FlagRollback,
+            Kind::List => WayToApproval::ListInGit,
+            Kind::Document | Kind::Reconciliation | Kind::Schemas => WayToApproval::FileInGit,
+        };
+        return Ok(Some(Objection::NeedsApproval { at: at.clone(), way }));
+    };
+    if let Some(facts) = &mut proposal.facts {
         facts.cleared = Some(Cleared { clearance, head: attempt.directory.head(at) });
     }
-    Ok(())
+    Ok(None)
 }
 
 /// The exception that the author of a write has, whatever it changes.
@@ -65,9 +75,7 @@ async fn judge(
         Mutation::StepRollout { .. } | Mutation::Rollback { to_version: 0, .. } => Some(Clearance::Abort),
         _ if let Some(exemption) = exemption(attempt) => Some(exemption),
         // The rule of stops has refused every value but the known one.
-        _ if kind == Kind::Stop || planted("approvals-skip-documents") && kind == Kind::Document => {
-            Some(Clearance::Safer)
-        }
+        _ if kind == Kind::Stop => Some(Clearance::Safer),
         Mutation::Publish { document, pace, .. } => {
             let mut current = attempt.pins().current_forms().await?;
             let newest = current.last().cloned();

@@ -9,9 +9,9 @@ use meridian_model::{Document, Mutation};
 use tokio::time::timeout;
 
 use super::Effect;
-use super::attempt::{Attempt, Prepared};
 use super::documents::Documents;
 use super::log::Log;
+use super::proposal::{Attempt, Proposal};
 
 /// A publish does not index a document up to this size only for the record. That would slow down the cheapest publishes
 /// the most, and a node compares such a release in less than a millisecond.
@@ -21,9 +21,9 @@ const MAX_UNRECORDED_BYTES: u64 = 16 << 10;
 const MAX_DESCRIBED: usize = 20;
 
 /// Adds the record, unless the preparation has made it. A change of objects, a rollback and a check of pins do that.
-pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, prepared: &mut Prepared) {
-    let Prepared { mutation: Some(Mutation::Publish { document, .. }), facts: Some(facts), receipt } =
-        prepared
+pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, proposal: &mut Proposal) {
+    let Proposal { mutation: Some(Mutation::Publish { document, .. }), facts: Some(facts), receipt, .. } =
+        proposal
     else {
         return;
     };

@@ -1,29 +1,19 @@
-//! Gives the [`Rules`] of a change the document that all regions have, and refuses what they do not accept.
+//! Gives the [`Rules`] of a change the document that all regions have.
 
 use meridian_flags::checks::{self, Checked, Maker, Rules};
-use meridian_flags::findings::{Finding, Severity};
+use meridian_flags::findings::{Finding, Severity, rule};
 use meridian_flags::formats::change::{self, Content};
 use meridian_flags::stops::removed_safe_values;
+use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::queue::plan::{DAY_MS, HOUR_MS};
-use meridian_model::{Document, EnvironmentRef, Release, Version};
+use meridian_model::{Document, Release, Version};
 use meridian_serve::objects;
 
-use super::attempt::Attempt;
+use super::proposal::{Attempt, Candidate, CandidateKind};
 use super::targets::Keys;
 use super::validation::id_lists;
-use super::{Kind, WriteError, schemas};
+use super::{Conflict, Kind, WriteError};
 use crate::usage::{Evidence, Verdict, is_flag};
-
-/// A document that is to replace another.
-#[derive(Clone, Copy)]
-pub(super) struct Candidate<'a> {
-    pub(super) document: &'a Document,
-    pub(super) content: Content,
-    /// False if it cannot have a new fault.
-    pub(super) has_faults: bool,
-    /// Whether it is a file that only goes back to a recent version, as a revert in git does.
-    pub(super) is_return: bool,
-}
 
 /// Whether one of these documents was the newest version at some time of the last day.
 pub(super) fn was_recent(attempt: &Attempt<'_>, documents: [&Document; 2]) -> bool {
@@ -37,26 +27,48 @@ pub(super) fn was_recent(attempt: &Attempt<'_>, documents: [&Document; 2]) -> bo
     false
 }
 
-/// The release that a whole document is compared with. `None` for a version conflict, which takes precedence.
-pub(super) fn base<'a>(attempt: &Attempt<'a>) -> Option<&'a Release> {
-    let (at, options) = (&attempt.write.at, &attempt.write.options);
-    let is_expected = options.expect_version.is_none_or(|expected| expected == attempt.directory.head(at));
-    if is_expected { attempt.directory.settled(at).map(|settled| &**settled) } else { None }
+/// The findings of the checks about a document. Those that refuse it are errors.
+pub(super) async fn findings(attempt: &Attempt<'_>, new: &Candidate) -> Result<Vec<Finding>, WriteError> {
+    match (&new.kind, &new.old) {
+        (CandidateKind::Authored { faults, is_return }, old) => {
+            let rules = rules(attempt, faults.is_some());
+            let settled = attempt.directory.settled(&attempt.write.at);
+            let is_first = settled.is_none_or(|settled| settled.format != new.document.format);
+            let first = match faults {
+                Some(faults) if is_first => rules.check_first(faults),
+                _ => Vec::new(),
+            };
+            let Some(old) = old else { return Ok(first) };
+            Ok([check_authored(attempt, old, new, rules, *is_return).await?, first].concat())
+        }
+        // Operators roll back in incidents, so this skips the checks of objects.
+        (CandidateKind::Rollback { may_change_format }, Some(old)) => {
+            let mut findings = check_as_a_whole(attempt, old, new).await?;
+            for finding in
+                findings.iter_mut().filter(|it| *may_change_format && it.rule == rule::CHANGE_FORMAT)
+            {
+                finding.severity = Severity::Warning;
+            }
+            // A rollback does not fail for this warning.
+            if let Ok(Ok(removed)) = attempt.documents.compare(old, &new.document, removed_safe_values).await
+            {
+                findings.extend(removed);
+            }
+            Ok(findings)
+        }
+        (CandidateKind::Rollback { .. }, None) => Ok(Vec::new()),
+    }
 }
 
-/// The findings about a publish or an edit. Those that refuse it are errors.
-pub(super) async fn check(
+async fn check_authored(
     attempt: &Attempt<'_>,
     old: &Release,
-    new: Candidate<'_>,
+    new: &Candidate,
+    rules: Rules,
+    is_return: bool,
 ) -> Result<Vec<Finding>, WriteError> {
-    let Attempt { documents, write, .. } = *attempt;
-    let mut findings = Vec::new();
-    if attempt.directory.schemas(&write.at).next().is_some() {
-        findings = Box::pin(schemas::check(attempt, old, new.document)).await?;
-    }
-    let rules = rules(attempt, new.has_faults);
-    findings.extend(check_as_a_whole(attempt, old, new).await?);
+    let documents = attempt.documents;
+    let mut findings = check_as_a_whole(attempt, old, new).await?;
     let growth = checks::size(old.size_bytes, new.document.size_bytes, &rules.policy.unwrap_or_default());
     findings.extend(growth.map(|finding| rules.judge(finding)));
     if old.format != new.document.format {
@@ -66,8 +78,8 @@ pub(super) async fn check(
     let own_rules = rules.clone();
     // Boxed, so that it does not enlarge the future of a publish.
     let compared = Box::pin(async {
-        let Some(new) = documents.authored(new.document) else {
-            return documents.compare(old, new.document, move |old, new| own_rules.check(old, new)).await;
+        let Some(new) = documents.authored(&new.document) else {
+            return documents.compare(old, &new.document, move |old, new| own_rules.check(old, new)).await;
         };
         match attempt.pins().forms(old).await {
             Err(WriteError::Index(objects::Error::TooMany(cause))) => Ok(Err(cause)),
@@ -82,7 +94,7 @@ pub(super) async fn check(
             // A payload's growth says nothing new then.
             found.retain(|finding| findings.iter().all(|known| known.rule != finding.rule));
             findings.extend(found);
-            if !removed.is_empty() && rules.maker.is_author() && !new.is_return {
+            if !removed.is_empty() && rules.maker.is_author() && !is_return {
                 findings.extend(Box::pin(check_use(attempt, old, removed, rules)).await?);
             }
         }
@@ -130,32 +142,6 @@ async fn check_use(
     documents.run(work).await
 }
 
-/// The findings about the first version in a format, which has these warnings.
-pub(super) fn check_first(attempt: &Attempt<'_>, warnings: &[Finding]) -> Vec<Finding> {
-    rules(attempt, true).check_first(warnings)
-}
-
-/// The findings about a rollback. It skips the checks of objects, because operators roll back in incidents.
-pub(super) async fn check_rollback(
-    attempt: &Attempt<'_>,
-    new: Candidate<'_>,
-) -> Result<Vec<Finding>, WriteError> {
-    let Some(old) = base(attempt) else { return Ok(Vec::new()) };
-    let mut findings = check_as_a_whole(attempt, old, new).await?;
-    // A rollback does not fail for this warning.
-    if let Ok(Ok(removed)) = attempt.documents.compare(old, new.document, removed_safe_values).await {
-        findings.extend(removed);
-    }
-    Ok(findings)
-}
-
-/// Refuses unless all findings are accepted.
-pub(super) fn refuse_unaccepted(at: &EnvironmentRef, findings: &[Finding]) -> Result<(), WriteError> {
-    let findings: Vec<_> =
-        findings.iter().filter(|finding| finding.severity == Severity::Error).cloned().collect();
-    if findings.is_empty() { Ok(()) } else { Err(WriteError::Unaccepted { at: at.clone(), findings }) }
-}
-
 fn rules(attempt: &Attempt<'_>, has_faults: bool) -> Rules {
     let Attempt { directory, write, .. } = *attempt;
     let options = &write.options;
@@ -181,7 +167,7 @@ fn rules(attempt: &Attempt<'_>, has_faults: bool) -> Rules {
 async fn check_as_a_whole(
     attempt: &Attempt<'_>,
     old: &Release,
-    Candidate { document, content, .. }: Candidate<'_>,
+    &Candidate { ref document, content, .. }: &Candidate,
 ) -> Result<Vec<Finding>, WriteError> {
     let accepted = &attempt.write.options.accepted;
     let mut findings = Vec::from_iter(change::format(old.format, document.format, accepted));
@@ -190,4 +176,17 @@ async fn check_as_a_whole(
         findings.extend(change::emptied(Box::pin(attempt.documents.content(old)).await?, content, accepted));
     }
     Ok(findings)
+}
+
+/// Refuses flags that have no index, because no flag of the environment could then be stopped.
+pub(super) async fn must_be_stoppable(attempt: &Attempt<'_>, document: &Document) -> Result<(), WriteError> {
+    // Each object and each reference takes several bytes.
+    let may_exceed = document.size_bytes > 4 * MAX_OBJECTS as u64;
+    if may_exceed
+        && document.format.has_flags()
+        && Box::pin(attempt.documents.index(document)).await?.is_err()
+    {
+        return Err(Conflict::TooManyFlags.into());
+    }
+    Ok(())
 }

@@ -10,7 +10,8 @@ use meridian_flags::edits;
 use meridian_flags::findings::Finding;
 use meridian_flags::objects::{Id, Index, differs_in_value, edit_between};
 use meridian_flags::pins::{self, Forms};
-use meridian_model::published::Published;
+use meridian_model::published::{Publication, Published};
+use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::{Document, Shown};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::{Consequence, Elsewhere};
@@ -97,6 +98,35 @@ pub(crate) struct Draft {
     pub(crate) warnings: Vec<Finding>,
     pub(crate) diff: String,
     pub(crate) targets: Vec<Reached>,
+}
+
+/// A draft, with what the request has asked for.
+pub(super) struct Derived {
+    pub(super) draft: Draft,
+    pub(super) changes: Vec<ObjectChange>,
+    /// The id of each of the `changes`.
+    pub(super) ids: Vec<Id>,
+    /// The flags whose stops end, if they have any.
+    pub(super) ending: BTreeSet<Id>,
+    /// The resumed flags that stay stopped in the settled document.
+    pub(super) waiting: Vec<Id>,
+    /// The resumed flags that no write has changed since their stop.
+    pub(super) uncorrected: Vec<Id>,
+    pub(super) publications: Vec<Publication>,
+}
+
+impl Derived {
+    pub(super) fn with_intent(&self, intent: Intent) -> impl Iterator<Item = &Id> {
+        self.ids
+            .iter()
+            .zip(&self.changes)
+            .filter(move |(_, change)| change.intent() == intent)
+            .map(|(id, _)| id)
+    }
+
+    pub(super) fn is_off(&self, id: &str) -> bool {
+        self.draft.newest.new.get(id).is_some_and(|object| object.enabled == Some(false))
+    }
 }
 
 impl Draft {

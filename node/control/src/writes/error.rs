@@ -3,15 +3,17 @@
 use std::sync::Arc;
 
 use meridian_flags::findings::Finding;
-use meridian_flags::objects::{Id, ObjectError, REST};
-use meridian_flags::pins::PinHit;
+use meridian_flags::objects::{Id, ObjectError};
 use meridian_flags::stop_values::Doubt;
 use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_OBJECTS, MAX_PINS, MAX_REFERENCES};
-use meridian_model::pin::{Cause, Pin, Pinned};
+use meridian_model::pin::Pin;
 use meridian_model::{EnvironmentRef, Format, Name, Refusal, Release, RequestId, Shown, Version};
 use meridian_proto::admin_v2::{Advice, Remedy};
 use meridian_replication::{BarrierError, ProposeError, ReadError};
 use meridian_serve::objects;
+
+use super::objection::Objection;
+use super::wording::{and_more, as_argument};
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum WriteError {
@@ -20,29 +22,17 @@ pub(crate) enum WriteError {
     /// The errors that the rules of its format have found.
     #[error("the document is refused{}", first(.0))]
     InvalidDocument(Vec<Finding>),
-    /// No option overrides these.
-    #[error("{}", .0.first().map_or("", |first| &first.message))]
-    Schema(Vec<Finding>),
-    /// Findings that the operator can accept.
-    #[error("{at} is left as it is, because {}", .findings.iter().map(|it| &*it.message).collect::<Vec<_>>().join("; "))]
-    Unaccepted { at: EnvironmentRef, findings: Vec<Finding> },
     /// `document` says for which of a rollout's two documents the change is refused, or that a restore may have lost the
     /// flag. It is usually empty.
     #[error("{document}{error}")]
     Object { error: ObjectError, document: String },
-    /// `pins` is never empty. `unheld` is a stop among them that the document cannot hold.
-    #[error("{at} is left as it is, because {}{}{}", describe_pin(&.pins[0].pin), more_pins(.pins.len() - 1), way_out(.at, .unheld.as_deref()))]
-    Pinned { at: EnvironmentRef, pins: Vec<PinHit>, unheld: Option<Id> },
+    /// Never empty. The message is that of the first.
+    #[error("{}", .0[0])]
+    Objections(Vec<Objection>),
     #[error(transparent)]
     Conflict(#[from] Conflict),
     #[error(transparent)]
     Refused(#[from] Refusal),
-    /// [`Refusal::RolloutRunning`] with what the leader knows. Released clients cut the advice at ": wait with ".
-    #[error(
-        "{fact}: wait with `meridian rollout wait {at}`{}, publish with --replace, or in an emergency use --now --reason TEXT",
-        after_step(.at, *.step)
-    )]
-    RolloutRunning { at: EnvironmentRef, fact: String, step: Option<OperatorStep> },
     #[error(
         "policy {named} asks less than {own}, the policy of {at}: give --reason TEXT, or publish as an admin"
     )]
@@ -68,20 +58,19 @@ pub(crate) enum WriteError {
     Propose { error: ProposeError, id: RequestId },
 }
 
+impl From<Objection> for WriteError {
+    fn from(objection: Objection) -> Self {
+        Self::Objections(vec![objection])
+    }
+}
+
 impl From<ObjectError> for WriteError {
     fn from(error: ObjectError) -> Self {
         Self::Object { error, document: String::new() }
     }
 }
 
-/// What an operator must do before a rollout can end.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum OperatorStep {
-    Resume,
-    Advance,
-}
-
-/// The leader refuses the write for the state of its environment. The log does not remember this.
+/// The leader can make no proposal in this state of the environment. The log does not remember this.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum Conflict {
     #[error("nothing is published in {0} yet: name the format of its first version")]
@@ -129,8 +118,6 @@ pub(crate) enum Conflict {
          queue remove {at} ID`"
     )]
     QueueFull { at: EnvironmentRef, problem: String },
-    #[error("{at} needs a second person for this change: {}", way_to_approval(*.kind))]
-    NeedsApproval { at: EnvironmentRef, kind: super::route::Kind },
     #[error(
         "nodes of 0.7.0 could not apply this schema, so it needs state version 10: run `meridian upgrade finish`"
     )]
@@ -146,21 +133,6 @@ pub(crate) enum Conflict {
          admin run `meridian mirror add {at}` with this one"
     )]
     OtherSource { at: EnvironmentRef, format: Format, differs: &'static str },
-    /// `ids` is never empty.
-    #[error(
-        "the mirror keeps {}{} off: switch it on at the source{}, or first run `meridian mirror pause {at} --reason TEXT`",
-        Shown(&.ids[0]),
-        and_more(.ids.len() - 1),
-        if *.has_pin { format!(" and end its pin with `meridian pin remove {} ID --reason TEXT`", .at) } else { String::new() }
-    )]
-    OffAtSource { at: EnvironmentRef, ids: Vec<Id>, has_pin: bool },
-    #[error("{}: {}; to resume anyway, add --again", .correction.fact(.id), .correction.way_out(.at))]
-    AheadOfMirror { at: EnvironmentRef, id: Id, correction: Correction },
-    #[error(
-        "{}: resume it when that change has left `meridian queue list {at}`; to resume anyway, add --again",
-        ahead_of_queue(.id)
-    )]
-    AheadOfQueue { at: EnvironmentRef, id: Id },
     #[error(
         "{} stays stopped, because it was stopped while this change was waiting: see who did that in `meridian audit tail`, and \
          then end the stop with `meridian flag resume {at} {}`",
@@ -168,12 +140,6 @@ pub(crate) enum Conflict {
         as_argument(.id)
     )]
     StoppedMeanwhile { at: EnvironmentRef, id: Id },
-    /// `by` is what the operator has tried instead of a resume.
-    #[error(
-        "{at} is left as it is, because {stop}. {by} does not end a kill switch: run `meridian flag resume {at} {}`",
-        as_argument(&.stop.id)
-    )]
-    Stopped { at: EnvironmentRef, stop: Arc<Pin>, by: &'static str },
     /// `release` has the change, and `target` is the version before it.
     #[error(
         "{} is left as it is, because {} has {} in version {}. To undo that anyway, run `meridian flag rollback {at} {} --to \
@@ -263,53 +229,10 @@ impl Final {
     }
 }
 
-/// Why the newest version may lack what a mirror's source has of a stopped flag.
-#[derive(Clone, Copy, Debug)]
-pub(crate) enum Correction {
-    BehindRollout,
-    BehindPin,
-    Held,
-    Unknown,
-}
-
-impl Correction {
-    fn fact(self, id: &str) -> String {
-        let id = Shown(id);
-        match self {
-            Self::BehindRollout | Self::Held => format!(
-                "the mirror has yet to publish the source's change of {id}, so a resume would serve the older rules"
-            ),
-            Self::BehindPin => format!(
-                "a pin keeps the source's change of {id} out, so a resume would serve the stopped rules"
-            ),
-            Self::Unknown => format!(
-                "{id} still has the stopped rules, and the leader has no recent poll of the mirror's source"
-            ),
-        }
-    }
-
-    fn way_out(self, at: &EnvironmentRef) -> String {
-        match self {
-            Self::BehindRollout => format!(
-                "wait for the running rollout or end it with `meridian rollout abort {at} --reason TEXT`, and \
-                 resume after the mirror's next version"
-            ),
-            Self::BehindPin => {
-                format!("make the pinned change at the source too, or see `meridian pin list {at}`")
-            }
-            Self::Held => format!("see the cause in `meridian mirror status {at}`"),
-            Self::Unknown => "check that `meridian mirror run` runs and reaches its source".to_owned(),
-        }
-    }
-}
-
 impl WriteError {
-    /// `None` if the reason of the refusal decides its remedies, or if the log has worded it.
+    /// `None` for objections, which have their own, and if the reason of the refusal decides its remedies.
     pub(crate) fn advice(&self) -> Option<Advice> {
         Some(match self {
-            Self::RolloutRunning { fact, .. } => {
-                Advice::new(fact, &[Remedy::Wait, Remedy::Replace, Remedy::Now])
-            }
             Self::Conflict(Conflict::UntestedObject(id)) => {
                 Advice::new(&untested_object(id), &[Remedy::Narrow])
             }
@@ -319,16 +242,10 @@ impl WriteError {
             Self::Conflict(Conflict::Undo { id, version, .. }) => {
                 Advice::new(&undo(id, *version), &[Remedy::Abort])
             }
-            Self::Conflict(Conflict::AheadOfMirror { id, correction, .. }) => {
-                Advice::new(&correction.fact(id), &[Remedy::Again])
-            }
             Self::Conflict(Conflict::StopAmongChanges { name, .. }) => {
                 let fact =
                     format!("the stop of {} would wait for the rollout of the other changes", Shown(name));
                 Advice::new(&fact, &[Remedy::Now])
-            }
-            Self::Conflict(Conflict::AheadOfQueue { id, .. }) => {
-                Advice::new(&ahead_of_queue(id), &[Remedy::Again])
             }
             _ => return None,
         })
@@ -340,13 +257,10 @@ impl WriteError {
             Self::Object { error: ObjectError::Cancelled, .. } | Self::Refused(Refusal::Stale) => false,
             Self::Invalid(_)
             | Self::InvalidDocument(_)
-            | Self::Schema(_)
-            | Self::Unaccepted { .. }
             | Self::Object { .. }
-            | Self::Pinned { .. }
+            | Self::Objections(_)
             | Self::Conflict(_)
             | Self::Refused(_)
-            | Self::RolloutRunning { .. }
             | Self::LaxPolicy { .. }
             | Self::NotAllowed(_)
             | Self::Index(objects::Error::TooMany(_)) => true,
@@ -362,35 +276,6 @@ impl WriteError {
     }
 }
 
-fn way_to_approval(kind: super::route::Kind) -> &'static str {
-    use super::route::Kind;
-    match kind {
-        Kind::Resume | Kind::Switch | Kind::Edit => "add --queue to ask for an approval",
-        Kind::Stop => "stop it without --value, or let an admin repeat this with --reason TEXT",
-        Kind::Rollback => {
-            "ask for one with `meridian flag rollback ENV FLAG --to N --queue`, or let an admin repeat this with --reason TEXT"
-        }
-        Kind::List => {
-            "review the list in git and send it with a token that has --skips-approval, or let an admin repeat this with --reason TEXT"
-        }
-        Kind::Document | Kind::Reconciliation | Kind::Schemas => {
-            "change single flags with --queue, or review the file in git and send it with a token that has --skips-approval"
-        }
-    }
-}
-
-fn after_step(at: &EnvironmentRef, step: Option<OperatorStep>) -> String {
-    match step {
-        None => String::new(),
-        Some(OperatorStep::Resume) => {
-            format!(" after you end the pause with `meridian rollout resume {at} --reason TEXT`")
-        }
-        Some(OperatorStep::Advance) => {
-            format!(" after you end each stage with `meridian rollout advance {at} --reason TEXT`")
-        }
-    }
-}
-
 fn no_effect(at: &EnvironmentRef, is_rolling_out: bool) -> String {
     if is_rolling_out {
         format!(
@@ -399,10 +284,6 @@ fn no_effect(at: &EnvironmentRef, is_rolling_out: bool) -> String {
     } else {
         ": name a value of its type with --value".to_owned()
     }
-}
-
-fn ahead_of_queue(id: &str) -> String {
-    format!("a change that reaches {} is still queued, so a resume would serve the older rules", Shown(id))
 }
 
 fn untested_object(id: &str) -> String {
@@ -426,67 +307,4 @@ fn untested_version(at: &EnvironmentRef, version: Version) -> String {
 
 fn first(findings: &[Finding]) -> String {
     findings.first().map(|finding| format!(": {finding}")).unwrap_or_default()
-}
-
-pub(super) fn and_more(count: usize) -> String {
-    if count == 0 { String::new() } else { format!(" and {count} more") }
-}
-
-/// Who did what, and why. A text has no objects, so the id of its pin means nothing to an operator.
-pub(crate) fn describe_pin(pin: &Pin) -> String {
-    match &pin.pinned {
-        Pinned::Object { fields, .. } if &*pin.id == REST && fields.iter().all(|it| it.path.is_empty()) => {
-            Pin { id: "the document".into(), ..pin.clone() }.to_string()
-        }
-        Pinned::Ids { .. } => format!("{pin} ({})", pin.summary()),
-        Pinned::Object { .. }
-            if pin.cause == Cause::ByHand
-                && let Some(names) = pin.field_names() =>
-        {
-            format!("{pin} ({names})")
-        }
-        Pinned::Object { .. } | Pinned::WholeList => pin.to_string(),
-    }
-}
-
-/// An id as a word of a command to paste. A shell would split or run some ids, and long ones are cut.
-pub(super) fn as_argument(id: &str) -> &str {
-    let is_plain = id.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/._-@:".contains(&byte));
-    if is_plain && Shown(id).to_string() == id { id } else { "ID" }
-}
-
-/// The command that stops a flag with this variant or JSON. It has a placeholder for a value that is unsafe to paste.
-pub(super) fn stop_command(at: &EnvironmentRef, id: &str, value: Option<&str>) -> String {
-    const MAX_VALUE_BYTES: usize = 200;
-    let is_quotable = |c: char| (c == ' ' || c.is_ascii_graphic()) && !"'`".contains(c);
-    let option = match value.filter(|value| (1..=MAX_VALUE_BYTES).contains(&value.len())) {
-        Some(value) if value.starts_with('-') && value.parse::<f64>().is_ok() => format!("--value {value}"),
-        Some(value) if value.starts_with('-') => "--value VALUE".to_owned(),
-        Some(value) if as_argument(value) == value => format!("--value {value}"),
-        Some(value) if value.chars().all(is_quotable) => format!("--value '{value}'"),
-        Some(_) | None => "--value VALUE".to_owned(),
-    };
-    format!("`meridian flag stop {at} {} {option}`", as_argument(id))
-}
-
-/// A stop refuses a write only if the document cannot hold it.
-fn way_out(at: &EnvironmentRef, unheld: Option<&str>) -> String {
-    let Some(unheld) = unheld else { return String::new() };
-    let id = as_argument(unheld);
-    let problem = if unheld.starts_with("entry/") {
-        "would not name the boolean that is stopped: keep its format, type, names and labels"
-    } else {
-        "could not give the kill switch's value: keep its format and type"
-    };
-    format!(
-        "; after this write, {id} {problem}, or end the kill switch with `meridian flag resume {at} {id}`"
-    )
-}
-
-fn more_pins(count: usize) -> String {
-    match count {
-        0 => String::new(),
-        1 => "; 1 more pin blocks this write".to_owned(),
-        _ => format!("; {count} more pins block this write"),
-    }
 }

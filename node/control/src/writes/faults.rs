@@ -2,17 +2,16 @@
 //!
 //! The warnings come after the write has committed and given up its turn. So the check can delay a receipt, but no change.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use meridian_evaluation::Review;
 use meridian_flags::edits::{Change, Content, Rewording};
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, ObjectError};
-use meridian_model::Document;
 use meridian_serve::reads::access::Access;
 use meridian_serve::reviews::{Pending, has_readers};
 
+use super::receipt::Written;
 use super::{Author, Mode, Pace, Receipt, Sender, Write};
 use crate::writes::draft::Edited;
 
@@ -21,27 +20,6 @@ const MAX_FINDINGS: usize = 10;
 
 /// An operator in an emergency waits no longer for warnings, and neither does a mirror, whose next sync may bring a switch.
 const URGENT_PATIENCE: Duration = Duration::from_secs(1);
-
-/// What a write has made, or would make.
-pub(super) struct Written {
-    document: Document,
-    /// The objects that a change of objects can affect. `None` for a whole document.
-    ids: Option<BTreeSet<Id>>,
-}
-
-impl Written {
-    /// `None` for a format that nodes do not evaluate.
-    pub(super) fn whole(document: &Document) -> Option<Box<Self>> {
-        Review::covers(document.format).then(|| Box::new(Self { document: document.clone(), ids: None }))
-    }
-
-    pub(super) fn objects(edited: &Edited, changed: &[Id]) -> Option<Box<Self>> {
-        let mut written = Self::whole(&edited.document)?;
-        let users = edited.new.indirectly_to(&changed.iter().map(|id| &**id).collect::<Vec<_>>(), |_| true);
-        written.ids = Some(changed.iter().chain(users.into_iter().map(|it| &it.from)).cloned().collect());
-        Some(written)
-    }
-}
 
 pub(super) async fn warn_of_faults(access: &Access, sender: &Sender, write: &Write, receipt: &mut Receipt) {
     let (Some(written), Author::Operator(_)) = (receipt.written.take(), &sender.author) else {

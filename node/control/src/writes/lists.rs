@@ -1,4 +1,4 @@
-//! Prepares the change of an ID list. A list is not staged, and has no releases.
+//! Proposes the change of an ID list. A list is not staged, and has no releases.
 
 use meridian_flags::findings::rule;
 use meridian_flags::objects::Type;
@@ -7,18 +7,18 @@ use meridian_model::Mutation;
 use meridian_model::facts::Origin;
 use meridian_model::id_list::{IdListChange, IdListName, IdListRef};
 
-use super::attempt::{Attempt, Prepared};
 use super::pins::PinCheck;
+use super::proposal::{Attempt, Proposal};
 use super::{Effect, ListChange, ListChanged, Mode, Receipt, Write, WriteError};
 
 /// Accepts the removal of more than half of a list, and nothing else.
 const REMOVAL: &str = "removal";
 
-pub(super) fn prepare_list(
+pub(super) fn propose_list(
     attempt: &Attempt<'_>,
     name: &IdListName,
     change: &ListChange,
-) -> Result<Prepared, WriteError> {
+) -> Result<Proposal, WriteError> {
     let pins = attempt.pins();
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
@@ -56,7 +56,7 @@ pub(super) fn prepare_list(
         }
         pin_check.ruling.hits = met.into_iter().map(|(number, pin)| PinHit { number, pin, effect }).collect();
     }
-    pins.refuse_pinned(&pin_check)?;
+    let met = pins.met(&pin_check);
 
     let is_changed = receipt.effect != Effect::Unchanged;
     if is_changed && (origin == Origin::Objects || writer.is_beside_source()) {
@@ -73,7 +73,7 @@ pub(super) fn prepare_list(
         pin_check.ruling.new.pins.extend(pin);
     }
     let facts = Some(pins.record(pin_check, &mut receipt));
-    Ok(Prepared { mutation: is_changed.then_some(mutation), facts, receipt })
+    Ok(Proposal { pins: met, ..Proposal::new(is_changed.then_some(mutation), facts, receipt) })
 }
 
 pub(super) fn list_mutation(write: &Write, name: &IdListName, change: &ListChange) -> Mutation {

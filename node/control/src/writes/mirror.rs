@@ -5,25 +5,21 @@
 
 mod document;
 mod list;
-mod syncs;
 mod take_back;
 
-use meridian_flags::findings::{Finding, rule};
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::objects::Id;
 use meridian_model::facts::Origin;
 use meridian_model::mirror::{Mirror, Source};
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Refusal, Shown};
+use meridian_model::{EnvironmentRef, Refusal};
 use meridian_replication::ProposeError;
 
-pub(crate) use self::syncs::{Overdue, State, SyncStatus, Syncs};
-use super::attempt::{Attempt, Prepared};
-use super::objects::prepare_objects;
+use super::objects::propose_objects;
 use super::pipeline::{Job, MAX_ATTEMPTS};
+use super::proposal::{Attempt, Proposal};
+use super::syncs::{State, SyncStatus};
 use super::{
-    Conflict, Effect, MirrorOptions, NamedChange, Options, Pace, Receipt, Sender, Shared, What, Write,
-    WriteError,
+    Conflict, MirrorOptions, NamedChange, Options, Pace, Receipt, Sender, Shared, What, Write, WriteError,
 };
 
 pub(super) async fn submit(
@@ -53,35 +49,31 @@ pub(super) async fn submit(
     for _ in 0..MAX_ATTEMPTS {
         let view = job.log.view();
         let mirror = must_mirror(&view.directory, &write.at, asked.source)?;
-        let mut prepared = match (SyncStatus::of_pause(&write.at, mirror), &write.what, &sent) {
-            (Some(pause), ..) => Prepared::nothing(&view.directory, &write.at).held(pause),
+        let mut proposal = match (SyncStatus::of_pause(&write.at, mirror), &write.what, &sent) {
+            (Some(pause), ..) => Proposal::nothing(&view.directory, &write.at).held(pause),
             (None, What::List(name, change), _) => {
-                list::prepare_mirrored_list(&job.on(&view), name, change).await?
+                list::propose_mirrored_list(&job.on(&view), name, change).await?
             }
             (None, _, Some(_)) if view.directory.is_locked(&write.at) => {
                 let hold = SyncStatus::new(State::Held, Conflict::Locked(write.at.clone()));
-                Prepared::nothing(&view.directory, &write.at).held(hold)
+                Proposal::nothing(&view.directory, &write.at).held(hold)
             }
             (None, _, Some(sent)) => {
-                document::prepare_mirrored(&job.on(&view), mirror, sent, has_space).await?
+                document::propose_mirrored(&job.on(&view), mirror, sent, has_space).await?
             }
             (None, _, None) => return Err(WriteError::Interrupted),
         };
-        match super::approvals::clear(&job.on(&view), &mut prepared).await {
-            Err(WriteError::Conflict(conflict)) => {
-                prepared = Prepared::nothing(&view.directory, &write.at)
-                    .held(SyncStatus::new(State::Held, conflict));
-            }
-            cleared => cleared?,
+        if let Some(hold) = document::judge(&job.on(&view), &mut proposal).await? {
+            proposal = Proposal::nothing(&view.directory, &write.at).held(hold);
         }
-        let receipt = match prepared {
-            Prepared { mutation: Some(_), .. } => job.commit(prepared).await,
-            Prepared { facts: Some(facts), receipt, .. }
+        let receipt = match proposal {
+            Proposal { mutation: Some(_), .. } => job.commit(proposal).await,
+            Proposal { facts: Some(facts), receipt, .. }
                 if job.log.changes_pins(&facts) || facts.order > Some(mirror.order) =>
             {
                 job.log.amend(facts).await.map(|()| receipt)
             }
-            Prepared { receipt, .. } => Ok(receipt),
+            Proposal { receipt, .. } => Ok(receipt),
         };
         match receipt {
             Err(WriteError::Refused(Refusal::Stale)) => {}
@@ -112,50 +104,27 @@ pub(crate) fn must_mirror<'d>(
     Err(Conflict::OtherSource { at: at.clone(), format, differs }.into())
 }
 
-/// Tells an operator that a write pauses the mirror, or that it leaves objects off.
-pub(super) fn warnings(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl Iterator<Item = Finding> {
-    let pause = pauses.then(|| pause_warning(at));
-    pause.into_iter().chain(off.iter().map(|id| {
-        Finding::warning(rule::PIN_KEPT, "it stays off, because the mirror's source has it off".to_owned())
-            .at(Shown(id))
-    }))
-}
-
-/// Tells a retry that its first attempt has paused the mirror. Such a pause has the time of the release.
-pub(super) fn warn_of_pause(directory: &Directory, at: &EnvironmentRef, receipt: &mut Receipt) {
-    let Some(pause) = directory.mirror(at).and_then(|mirror| mirror.pause.as_ref()) else { return };
-    let has_paused = receipt.effect != Effect::Unchanged
-        && receipt.release.as_ref().is_some_and(|release| release.time_ms == pause.time_ms);
-    let warning = pause_warning(at);
-    if has_paused && !receipt.warnings.contains(&warning) {
-        receipt.warnings.push(warning);
-    }
-}
-
-fn pause_warning(at: &EnvironmentRef) -> Finding {
-    let text = format!("the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin");
-    Finding::warning(rule::PIN_FULL, text)
-}
-
 /// Changes objects in all regions, as `--now` does, but without pins.
-async fn prepare_everywhere(
+async fn propose_everywhere(
     attempt: &Attempt<'_>,
     changes: Vec<NamedChange>,
     reason: &str,
-) -> Result<Prepared, WriteError> {
+) -> Result<Proposal, WriteError> {
     let Write { at, id, options, .. } = attempt.write;
     let options =
         Options { pace: Pace::Now, reason: reason.to_owned(), mirror: options.mirror, ..Options::default() };
     let what = What::Objects { changes: changes.clone(), format: None };
     let write = Write { at: at.clone(), id: *id, what, options };
-    let mut prepared = prepare_objects(&Attempt { write: &write, ..*attempt }, &changes, None).await?;
-    if let Some(facts) = &mut prepared.facts {
+    let mut proposal = propose_objects(&Attempt { write: &write, ..*attempt }, &changes, None).await?;
+    if let Some(facts) = &mut proposal.facts {
         facts.origin = Origin::Mirror;
     }
-    Ok(prepared)
+    // The rules of resumes are for operators, and a mirror only follows its source.
+    proposal.derived = None;
+    Ok(proposal)
 }
 
-impl Prepared {
+impl Proposal {
     fn held(mut self, hold: SyncStatus) -> Self {
         self.receipt.hold = Some(hold);
         self

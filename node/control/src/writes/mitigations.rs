@@ -8,7 +8,7 @@ use meridian_model::Mutation;
 use meridian_model::pin::Pin;
 
 use super::WriteError;
-use super::attempt::{Attempt, Prepared};
+use super::proposal::{Attempt, Proposal};
 
 impl Attempt<'_> {
     /// Whether the running rollout is a mitigation. One whose documents cannot be read is none.
@@ -20,12 +20,12 @@ impl Attempt<'_> {
     }
 
     /// Whether a write would begin the rollout of a mitigation.
-    pub(super) async fn begins_mitigation(&self, prepared: Prepared) -> Result<bool, WriteError> {
-        let Some(Mutation::Publish { document, .. }) = &prepared.mutation else { return Ok(false) };
+    pub(super) async fn begins_mitigation(&self, proposal: Proposal) -> Result<bool, WriteError> {
+        let Some(Mutation::Publish { document, .. }) = &proposal.mutation else { return Ok(false) };
         let mut documents = self.documents.served_indexes(self.directory).await?;
         documents.extend(self.documents.index(document).await?);
         let mut pins = self.pins().stops();
-        pins.extend(prepared.facts.into_iter().flat_map(|facts| facts.new_pins));
+        pins.extend(proposal.facts.into_iter().flat_map(|facts| facts.new_pins));
         self.is_mitigation(documents, pins).await
     }
 

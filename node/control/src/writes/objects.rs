@@ -1,10 +1,10 @@
-//! Prepares a change of objects. The leader makes the next document from the newest one, and proposes an ordinary
+//! Proposes a change of objects. The leader makes the next document from the newest one, and proposes an ordinary
 //! publish that expects that version.
 
 mod conflicts;
 mod counterparts;
 mod derive;
-pub(super) mod message;
+mod message;
 mod needed_values;
 mod pins;
 pub(super) mod repeat;
@@ -12,45 +12,65 @@ mod resumes;
 mod stops;
 mod undo;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::Content;
 use meridian_flags::objects::Index;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::{self, Overrides};
-use meridian_model::{Format, Mutation, Version};
+use meridian_model::{Format, Mutation, Release, Version};
 
-use self::derive::derive;
+use self::derive::{Bases, derive};
 use self::message::message;
-use self::pins::object_facts;
-use super::attempt::{Attempt, Prepared};
-use super::checks::{Candidate, check, check_first, refuse_unaccepted};
-use super::faults::Written;
+use self::pins::with_facts;
+use super::last_change::{LastChange, undoable_change};
 use super::log::gap_before;
-use super::queue::{enqueue, let_queue_go_first, must_not_be_queued};
+use super::proposal::{Attempt, Proposal};
+use super::proposal::{Candidate, CandidateKind};
+use super::queue::let_queue_go_first;
+use super::receipt::Written;
 use super::route::{Stages, route};
 use super::size::bounds;
-use super::{Effect, Kind, Mode, NamedChange, Pace, Receipt, Route, Write, WriteError, schedule};
-use crate::writes::draft::Draft;
+use super::{
+    Effect, Kind, Mode, NamedChange, Pace, Receipt, Route, Write, WriteError, check_objects, schedule,
+};
+use crate::writes::draft::{Draft, Edited};
 pub(crate) use derive::resolve;
-pub(super) use derive::{Bases, Derived};
 
-pub(super) async fn prepare_objects(
+pub(super) async fn propose_objects(
     attempt: &Attempt<'_>,
     changes: &[NamedChange],
     format: Option<Format>,
-) -> Result<Prepared, WriteError> {
-    prepare_with_lost(attempt, changes, format, None).await
+) -> Result<Proposal, WriteError> {
+    propose_with_lost(attempt, changes, format, None).await
+}
+
+/// Undoes the last change of each flag, in all regions.
+pub(super) async fn propose_flag_rollback(
+    attempt: &Attempt<'_>,
+    changes: &[NamedChange],
+) -> Result<Proposal, WriteError> {
+    let (mut restores, mut times_ms) = (Vec::new(), BTreeSet::new());
+    for named in changes {
+        let LastChange { id, release, target, .. } = undoable_change(attempt, &named.name).await?;
+        restores
+            .push(NamedChange { name: id.to_string(), change: ObjectChange::AsInVersion(target.version) });
+        check_objects(&restores, "")?;
+        times_ms.insert(release.time_ms);
+    }
+    let mut proposal = propose_objects(attempt, &restores, None).await?;
+    proposal.undone_ms = times_ms.first().copied();
+    Ok(proposal)
 }
 
 /// `lost` is a document from before a restore. A flag that only it has can be stopped too.
-pub(super) async fn prepare_with_lost(
+pub(super) async fn propose_with_lost(
     attempt: &Attempt<'_>,
     changes: &[NamedChange],
     format: Option<Format>,
     lost: Option<&Arc<Index>>,
-) -> Result<Prepared, WriteError> {
+) -> Result<Proposal, WriteError> {
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
     let environment = directory.find_environment(at)?;
@@ -71,9 +91,6 @@ pub(super) async fn prepare_with_lost(
     {
         undo::refuse_restore(attempt, rollout, changes).await?;
     }
-    if !is_now && !is_queued {
-        directory.must_be_idle(at)?;
-    }
 
     let newest = directory.release(at, environment.head);
     let settled = running.and(directory.settled(at));
@@ -85,13 +102,7 @@ pub(super) async fn prepare_with_lost(
         lost,
     };
     let derived = derive(attempt, changes, format, bases).await?;
-    resumes::refuse_enabling(attempt, &derived)?;
-    resumes::refuse_ahead_of_mirror(attempt, &derived)?;
     let draft = &derived.draft;
-    if is_queued {
-        must_not_be_queued(attempt, &derived)?;
-    }
-    resumes::refuse_ahead_of_queue(attempt, &derived, is_queued)?;
     // After a restore, clients may hold lost versions, which only a new version replaces.
     // A resume that changes nothing in the newest document still has to wait, because an abort would change that.
     let has_waiting_resume = is_queued && derived.changes.contains(&ObjectChange::Resume);
@@ -103,8 +114,7 @@ pub(super) async fn prepare_with_lost(
         let mut receipt = Receipt::new(Effect::Unchanged, environment.head);
         receipt.revision = attempt.revision;
         receipt.settled_version = bases.settled.map_or(environment.head, |settled| settled.version);
-        let facts = object_facts(attempt, &derived, &mut receipt).await?;
-        return Ok(Prepared { mutation: None, facts: Some(facts), receipt });
+        return with_facts(attempt, derived, None, receipt).await;
     }
     let bounds = bounds(attempt.write, directory);
     draft.documents().try_for_each(|edited| bounds.check_edit(edited, only_switches))?;
@@ -112,14 +122,6 @@ pub(super) async fn prepare_with_lost(
         attempt.documents.add_index(&edited.document, edited.new.clone());
         attempt.documents.add_authored(&edited.document, edited.new_authored.clone());
     }
-    // No check stands in the way of a kill switch or a rollback.
-    let checked = async || {
-        if only_switches || kind == Kind::Rollback {
-            Ok(Vec::new())
-        } else {
-            check_draft(attempt, bases, draft).await
-        }
-    };
     // Switching on counts only with `now`, because a job that runs again must not bring a reverted flag back.
     let is_kill_switch = only_switches
         && changes.iter().all(|named| named.change.switch() == Some(false) || options.pace == Pace::Now);
@@ -127,9 +129,11 @@ pub(super) async fn prepare_with_lost(
         written: if is_kill_switch { None } else { Written::objects(&draft.newest, &derived.ids) },
         ..describe(draft, newest_version)
     };
+    // No check stands in the way of a kill switch or a rollback. Each queued change has passed them alone.
+    let is_checked = !only_switches && kind != Kind::Rollback && attempt.queued.is_empty();
+    let unchecked = if is_checked { candidates(bases, draft) } else { Vec::new() };
     if is_queued {
         let mut receipt = describe(environment.head);
-        receipt.warnings.extend(checked().await?);
         if let Some(rollout) = running {
             receipt.warnings.extend(undo::warning(attempt, rollout, &derived).await?);
         }
@@ -138,8 +142,7 @@ pub(super) async fn prepare_with_lost(
             receipt.schedule = directory.policy_of(at).map(|(_, policy)| schedule::of_objects(policy, 0, 0));
         }
         // This also warns about pins, because the queue's release has no operator to tell.
-        let facts = object_facts(attempt, &derived, &mut receipt).await?;
-        return enqueue(attempt, &derived, facts.drops, receipt).await;
+        return Ok(Proposal { unchecked, ..with_facts(attempt, derived, None, receipt).await? });
     }
 
     let pace = match &draft.settled {
@@ -152,14 +155,12 @@ pub(super) async fn prepare_with_lost(
     // A kill switch works even if it gives the document of a reverted rollout.
     let again = options.again || is_kill_switch && directory.reverted_with(at, document.digest).is_some();
     let overrides = Overrides { again, ..options.overrides() };
-    let plan =
-        directory.plan_publish(at, document.digest, document.format, expect_version, &pace, &overrides)?;
+    let plan = attempt.plan(&document, &pace, &overrides)?;
     if plan.policy.is_some() {
         let_queue_go_first(attempt)?;
     }
 
     let mut receipt = describe(plan.version);
-    receipt.warnings.extend(checked().await?);
     receipt.warnings.extend(draft.documents().find_map(|edited| bounds.warning(&edited.document)));
     receipt.schedule = match (&plan.policy, running) {
         (_, Some(running)) => Some(schedule::of_switch(running, plan.version, directory)),
@@ -173,7 +174,6 @@ pub(super) async fn prepare_with_lost(
     };
     let message = message(attempt, &derived);
     receipt.release = Some(attempt.draft_release(&edited.document, version, message.clone()));
-    let facts = object_facts(attempt, &derived, &mut receipt).await?;
     if options.mode == Mode::Commit {
         for edited in draft.documents() {
             attempt.documents.cache().keep_index(&edited.document, Ok(edited.new.clone()));
@@ -191,7 +191,7 @@ pub(super) async fn prepare_with_lost(
         pace,
         overrides,
     };
-    Ok(Prepared { mutation: Some(publish), facts: Some(facts), receipt })
+    Ok(Proposal { unchecked, ..with_facts(attempt, derived, Some(publish), receipt).await? })
 }
 
 /// Describes changes on the newest document, without the checks of a write, and returns the document with them.
@@ -206,35 +206,19 @@ pub(super) async fn preview(
     Ok((describe(&derived.draft, head), derived.draft.newest.new))
 }
 
-/// Applies the checks of a publish to each document, and returns the warnings.
-async fn check_draft(
-    attempt: &Attempt<'_>,
-    bases: Bases<'_>,
-    draft: &Draft,
-) -> Result<Vec<Finding>, WriteError> {
-    // Each queued change has passed them alone.
-    if !attempt.queued.is_empty() {
-        return Ok(Vec::new());
-    }
-    let mut all = if bases.newest.is_none() { check_first(attempt, &draft.warnings) } else { Vec::new() };
-    for (old, edited) in bases.settled.into_iter().chain(bases.newest).zip(draft.documents()) {
+fn candidates(bases: Bases<'_>, draft: &Draft) -> Vec<Candidate> {
+    let olds = bases.settled.map(Some).into_iter().chain([bases.newest]);
+    let candidate = |(old, edited): (Option<&Arc<Release>>, &Edited)| {
         let is_filled = edited.new.objects().iter().any(|object| object.of_type.is_evaluated());
-        let content = if is_filled { Content::Filled } else { Content::Empty };
-        let candidate = Candidate {
-            document: &edited.document,
-            content,
-            has_faults: !draft.warnings.is_empty(),
-            is_return: false,
-        };
-        let mut findings = check(attempt, old, candidate).await?;
-        if draft.settled.is_some() {
-            for finding in &mut findings {
-                finding.message = format!("in version {} {}", old.version, finding.message);
-            }
+        let faults = (!draft.warnings.is_empty()).then(|| draft.warnings.clone());
+        Candidate {
+            old: old.cloned(),
+            document: edited.document.clone(),
+            content: if is_filled { Content::Filled } else { Content::Empty },
+            kind: CandidateKind::Authored { faults, is_return: false },
         }
-        all.extend(findings);
-    }
-    refuse_unaccepted(&attempt.write.at, &all).map(|()| all)
+    };
+    olds.zip(draft.documents()).map(candidate).collect()
 }
 
 fn describe(draft: &Draft, newest_version: Version) -> Receipt {

@@ -2,11 +2,13 @@
 //!
 //! A document that cannot be read or indexed never holds up an emergency change.
 
+mod authored;
 mod bound;
 mod text;
-pub(super) mod warnings;
+mod warnings;
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use meridian_flags::findings::Finding;
 use meridian_flags::objects::Id;
@@ -16,12 +18,11 @@ use meridian_model::pin::{Cause, Numbered, Pin, names};
 use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::state::Directory;
 use meridian_model::{Document, EnvironmentRef, Release, Version};
-use meridian_replication::failpoint::planted;
 
-use super::authored::if_indexed;
 use super::documents::Documents;
-use super::{Author, Conflict, Kind, Mode, Pace, Receipt, Sender, WhenBusy, Write, WriteError, mirror};
-pub(super) use warnings::warn_as_recorded;
+use super::{Kind, Objection, Pace, Receipt, Sender, WhenBusy, Write, WriteError};
+pub(super) use authored::if_indexed;
+pub(super) use warnings::{warn_as_recorded, warn_of_pause};
 
 /// The warnings that a release keeps for a retry.
 const MAX_RECORDED_WARNINGS: usize = 8;
@@ -38,6 +39,22 @@ pub(super) struct PinCheck {
     pub(super) held_moves: Vec<Finding>,
 }
 
+/// What the pins have against a write.
+#[derive(Default)]
+pub(super) struct MetPins {
+    pub(super) refusing: Vec<Arc<Pin>>,
+    /// See [`Ruling`] for these three.
+    pub(super) unheld: Option<Id>,
+    pub(super) off_at_source: Vec<Id>,
+    pub(super) guarded: Option<Arc<Pin>>,
+}
+
+impl MetPins {
+    pub(super) fn is_against(&self) -> bool {
+        !self.refusing.is_empty() || !self.off_at_source.is_empty()
+    }
+}
+
 impl PinCheck {
     /// For a write that the log takes whatever pins come meanwhile.
     pub(super) fn unguarded(facts: Facts) -> Self {
@@ -46,11 +63,9 @@ impl PinCheck {
 
     /// For a write that a pin can refuse.
     pub(super) fn new(mut facts: Facts, directory: &Directory, at: &EnvironmentRef) -> Self {
-        if !planted("pins-unchecked-race") {
-            let counter = directory.pinning(at).map_or(0, |pinning| pinning.counter);
-            facts.seen =
-                Some(Seen { counter, rollout: directory.running_rollout(at).map(|running| running.version) });
-        }
+        let counter = directory.pinning(at).map_or(0, |pinning| pinning.counter);
+        facts.seen =
+            Some(Seen { counter, rollout: directory.running_rollout(at).map(|running| running.version) });
         Self::unguarded(facts)
     }
 
@@ -70,28 +85,15 @@ pub(super) struct Pins<'a> {
 }
 
 impl Pins<'_> {
-    /// Refuses a write that switches on what a mirror has switched off. It needs no source, so it also holds while that is down.
-    fn refuse_off_at_source(&self, ids: &[Id]) -> Result<(), WriteError> {
-        if ids.is_empty() {
-            return Ok(());
-        }
-        let at = self.write.at.clone();
-        let has_pin = self
-            .directory
-            .pins(&at)
-            .any(|(_, pin)| pin.was_off_at_source && pin.stop.is_none() && ids.contains(&pin.id));
-        Err(Conflict::OffAtSource { at, ids: ids.to_vec(), has_pin }.into())
-    }
-
     /// Refuses an `--over` that could only mean a stop, because the operator expects the flag to be served again.
-    pub(super) fn refuse_over_stop(&self) -> Result<(), Conflict> {
+    pub(super) fn refuse_over_stop(&self) -> Result<(), Objection> {
         let at = &self.write.at;
         for word in &self.write.options.over {
             let mut named = self.directory.listed_pins(at).filter(|pin| names(word, &pin.id)).peekable();
             if let Some(first) = named.peek().copied()
                 && named.all(|pin| pin.stop.is_some())
             {
-                return Err(Conflict::Stopped {
+                return Err(Objection::Stopped {
                     at: at.clone(),
                     stop: first.clone(),
                     by: "The option --over",
@@ -180,29 +182,17 @@ impl Pins<'_> {
         Ok(())
     }
 
-    pub(super) fn refuse_pinned(&self, pin_check: &PinCheck) -> Result<(), WriteError> {
+    pub(super) fn met(&self, pin_check: &PinCheck) -> MetPins {
+        let PinCheck { facts, ruling, kept, .. } = pin_check;
         // A rollback keeps off what a mirror has off, unless that is all that it would change.
-        let is_repaired = pin_check.facts.origin == Origin::Rollback
-            && pin_check.kept.is_some()
-            && !pin_check.is_all_kept();
-        if !self.write.options.keep_pins && !is_repaired {
-            self.refuse_off_at_source(&pin_check.ruling.off_at_source)?;
-        }
-        let pins: Vec<_> =
-            pin_check.ruling.hits.iter().filter(|hit| hit.effect == Effect::Stops).cloned().collect();
-        if pins.is_empty() || self.write.options.mode == Mode::Plan {
-            return Ok(());
-        }
-        Err(WriteError::Pinned { at: self.write.at.clone(), pins, unheld: pin_check.ruling.unheld.clone() })
-    }
-
-    /// Refuses a policy-only token that would undo a colleague's kill switch.
-    pub(super) fn refuse_guarded(&self, pin_check: &PinCheck) -> Result<(), WriteError> {
-        match (&self.sender.author, &pin_check.ruling.guarded) {
-            (Author::Operator(operator), Some(pin)) => {
-                operator.must_override(&format!("{pin}; undoing that")).map_err(WriteError::NotAllowed)
-            }
-            _ => Ok(()),
+        let is_repaired = facts.origin == Origin::Rollback && kept.is_some() && !pin_check.is_all_kept();
+        let stays_off = self.write.options.keep_pins || is_repaired;
+        let refusing = ruling.hits.iter().filter(|hit| hit.effect == Effect::Stops);
+        MetPins {
+            refusing: refusing.map(|hit| hit.pin.clone()).collect(),
+            unheld: ruling.unheld.clone(),
+            off_at_source: if stays_off { Vec::new() } else { ruling.off_at_source.clone() },
+            guarded: ruling.guarded.clone(),
         }
     }
 
@@ -244,7 +234,7 @@ impl Pins<'_> {
             lacks_pins && directory.follows_mirror(at) && self.write.options.mirror.is_none();
         receipt
             .warnings
-            .extend(mirror::warnings(at, &ruling.off_at_source, facts.pauses_mirror).take(warnings::MAX));
+            .extend(warnings::of_mirror(at, &ruling.off_at_source, facts.pauses_mirror).take(warnings::MAX));
         receipt.warnings.extend(is_unchecked.then(|| warnings::unchecked(at)));
         receipt.warnings.extend(bound.warnings);
         receipt.warnings.extend(warnings::of_unused(at, &self.write.options.over, directory));
@@ -309,7 +299,7 @@ impl Pins<'_> {
             over: options.over.clone(),
             again: options.again,
             keeps: options.keep_pins,
-            is_staged: self.may_be_staged(origin) || planted("keep-pins-from-rollout"),
+            is_staged: self.may_be_staged(origin),
             undoes: None,
             pinning: self.directory.pinning(&self.write.at).cloned().unwrap_or_default(),
         }

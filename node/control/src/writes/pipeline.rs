@@ -1,4 +1,4 @@
-//! The steps of every write, in their order.
+//! Makes attempts at a write until the log has decided it.
 //!
 //! The leader prepares a write on its own view, and the log decides. Two rules keep that safe:
 //!
@@ -9,34 +9,23 @@
 
 use std::sync::Arc;
 
-use meridian_model::facts::{Facts, Origin};
-use meridian_model::id_list::IdListName;
+use meridian_model::facts::Facts;
 use meridian_model::queue::QueuedChange;
-use meridian_model::{Format, Mutation, Outcome, Refusal};
+use meridian_model::{Mutation, Outcome, Refusal};
 use meridian_replication::Lookup;
 use meridian_replication::reads::catalog::View;
 use tokio::time::Instant;
 
-use super::attempt::{Attempt, Prepared};
 use super::changes::record_changes;
 use super::documents::Documents;
-use super::faults::{Written, warn_of_faults};
-use super::flag_rollback::prepare_flag_rollback;
 use super::line::Turn;
-use super::lists::prepare_list;
 use super::log::Log;
-use super::objects::prepare_objects;
-use super::publish::prepare_publish;
-use super::queue::{entry_of, overtaken};
-use super::reconciliation::prepare_reconciliation;
-use super::request::Timing;
-use super::rollback::prepare_rollback;
-use super::route::{Stages, route};
-use super::validation::{Valid, validate};
-use super::{
-    Author, Conflict, Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Receipt, Route, Sender,
-    Shared, To, What, WhenBusy, Write, WriteError, Writes, approvals, retry, schemas,
-};
+use super::prepare::prepare;
+use super::proposal::{Attempt, Proposal};
+use super::queue::entry_of;
+use super::receipt::Written;
+use super::validation::{Validated, validate};
+use super::{Conflict, Effect, Kind, Mode, Receipt, Sender, Shared, To, What, Write, WriteError, retry};
 
 /// Each stale attempt has lost to an emergency change or to another rollout, and those are rare.
 pub(super) const MAX_ATTEMPTS: usize = 8;
@@ -52,51 +41,6 @@ pub(super) struct Job<'a> {
     queued: &'a [(u64, Arc<QueuedChange>)],
     pub(super) log: Log<'a>,
     pub(super) documents: Documents<'a>,
-}
-
-/// [`What`], after a document has passed the rules of its format.
-pub(super) enum Validated<'a> {
-    Document(Valid),
-    Objects { changes: &'a [NamedChange], format: Option<Format> },
-    Rollback(To),
-    List(&'a IdListName, &'a ListChange),
-    Reconciliation(Option<&'a LostDocument>),
-    Schemas,
-}
-
-impl Writes {
-    /// Makes a write at most once, and as a whole. The caller has checked the operator's role.
-    pub(crate) async fn submit(&self, sender: &Sender, write: &Write) -> Result<Receipt, WriteError> {
-        self.check_overrides(sender, write)?;
-        write.check()?;
-        let job = Job::new(&self.0, sender, write);
-        let head = job.log.view().directory.head(&write.at);
-        let mut receipt = match write.options.mirror {
-            Some(mirror) => Box::pin(super::mirror::submit(&self.0, sender, write, mirror)).await?,
-            None => job.run().await.map_err(|error| super::running::explain(&self.0, &write.at, error))?,
-        };
-        receipt.kind = Some(write.kind());
-        retry::warn_if_outdated(&mut receipt, head);
-        self.0.interventions.count(write, &receipt);
-        super::mirror::warn_of_pause(&job.log.view().directory, &write.at, &mut receipt);
-        if receipt.written.is_some() {
-            Box::pin(warn_of_faults(&self.0.access, sender, write, &mut receipt)).await;
-        }
-        Ok(receipt)
-    }
-
-    /// A plan may have any option, because it uses them to find out what a change needs.
-    fn check_overrides(&self, sender: &Sender, write: &Write) -> Result<(), WriteError> {
-        if write.options.mode == Mode::Plan {
-            return Ok(());
-        }
-        let Author::Operator(operator) = &sender.author else { return Ok(()) };
-        let Some(flag) = write.options.overriding_flag(write.kind()) else { return Ok(()) };
-        operator.must_override(flag).map_err(|lack| {
-            self.0.access.auth.denials().note(lack.reason(), sender.addresses.seen, Some(operator));
-            WriteError::NotAllowed(lack)
-        })
-    }
 }
 
 impl<'a> Job<'a> {
@@ -160,7 +104,7 @@ impl<'a> Job<'a> {
     }
 
     /// What the leader would propose on this view.
-    pub(super) async fn check(&self, view: &View) -> Result<Prepared, WriteError> {
+    pub(super) async fn check(&self, view: &View) -> Result<Proposal, WriteError> {
         self.prepare(view, &self.validate().await?).await
     }
 
@@ -188,8 +132,8 @@ impl<'a> Job<'a> {
         }
         let view = self.log.view();
         match self.prepare(&view, what).await {
-            Ok(prepared) if prepared.receipt.effect != Effect::Unchanged => {
-                self.commit_once(prepared, what).await
+            Ok(proposal) if proposal.receipt.effect != Effect::Unchanged => {
+                self.commit_once(proposal, what).await
             }
             Err(error) if !error.is_refusal() => Err(error),
             unproved => Box::pin(self.confirm(what, view.revision, unproved)).await,
@@ -201,14 +145,14 @@ impl<'a> Job<'a> {
         &self,
         what: &Validated<'_>,
         revision: u64,
-        unproved: Result<Prepared, WriteError>,
+        unproved: Result<Proposal, WriteError>,
     ) -> Result<Receipt, WriteError> {
         if let Some(first) = self.first_receipt_behind_barrier(what).await? {
             return Ok(first);
         }
         let view = self.log.view();
         match if view.revision == revision { unproved } else { self.prepare(&view, what).await } {
-            Ok(prepared) if prepared.mutation.is_some() => self.commit_once(prepared, what).await,
+            Ok(proposal) if proposal.mutation.is_some() => self.commit_once(proposal, what).await,
             Ok(unchanged) => self.settle(unchanged, what).await,
             // An earlier attempt may have committed since the look-up, so that the request has met its own result.
             Err(error) if error.is_refusal() && view.revision != revision => {
@@ -219,11 +163,11 @@ impl<'a> Job<'a> {
     }
 
     /// Lets the log recognise an earlier attempt that has committed since the look-up.
-    async fn commit_once(&self, mut prepared: Prepared, what: &Validated<'_>) -> Result<Receipt, WriteError> {
-        if let Some(facts) = &mut prepared.facts {
+    async fn commit_once(&self, mut proposal: Proposal, what: &Validated<'_>) -> Result<Receipt, WriteError> {
+        if let Some(facts) = &mut proposal.facts {
             facts.fingerprint = Some(retry::request_hash(self.write, what));
         }
-        match self.commit(prepared).await {
+        match self.commit(proposal).await {
             // A leader of 0.7.0 has remembered another hash, or the earlier attempt had another effect.
             Err(error @ WriteError::Refused(Refusal::RequestIdReused)) => {
                 Box::pin(self.first_receipt_behind_barrier(what)).await?.ok_or(error)
@@ -232,70 +176,20 @@ impl<'a> Job<'a> {
         }
     }
 
-    /// Derives the document, compares it with those that regions serve, and checks pins and policy.
-    async fn prepare(&self, view: &View, what: &Validated<'_>) -> Result<Prepared, WriteError> {
-        if self.write.options.source == Some(Origin::Apply) && view.directory.mirror(&self.write.at).is_some()
-        {
-            return Err(Conflict::Mirrored(self.write.at.clone()).into());
-        }
-        let kind = self.write.kind();
-        if view.directory.is_locked(&self.write.at) && !matches!(kind, Kind::List | Kind::Reconciliation) {
-            return Err(Conflict::Locked(self.write.at.clone()).into());
-        }
-        let attempt = &self.on(view);
-        attempt.pins().refuse_over_stop()?;
-        let mut prepared = match what {
-            Validated::Document(valid) => prepare_publish(attempt, valid).await,
-            Validated::Objects { changes, .. } if kind == Kind::Rollback => {
-                Box::pin(prepare_flag_rollback(attempt, changes)).await
-            }
-            Validated::Objects { changes, format } => {
-                Box::pin(prepare_objects(attempt, changes, *format)).await
-            }
-            Validated::Rollback(to) => Box::pin(prepare_rollback(attempt, *to)).await,
-            Validated::List(name, change) => prepare_list(attempt, name, change),
-            Validated::Reconciliation(source) => Box::pin(prepare_reconciliation(attempt, *source)).await,
-            Validated::Schemas => Ok(Prepared::nothing(&view.directory, &self.write.at)),
-        }?;
+    async fn prepare(&self, view: &View, what: &Validated<'_>) -> Result<Proposal, WriteError> {
+        let proposal = prepare(&self.on(view), what).await?;
         let ended =
-            prepared.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect.ends_pin());
-        if let Some(pin) =
-            ended.map(|hit| &hit.pin).find(|pin| self.shared.line.is_overtaken(self.write.id, &pin.id))
-        {
-            return Err(Conflict::StoppedMeanwhile { at: self.write.at.clone(), id: pin.id.clone() }.into());
+            proposal.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect.ends_pin());
+        match ended.map(|hit| &hit.pin.id).find(|id| self.shared.line.is_overtaken(self.write.id, id)) {
+            Some(id) => Err(Conflict::StoppedMeanwhile { at: self.write.at.clone(), id: id.clone() }.into()),
+            None => Ok(proposal),
         }
-        let options = &self.write.options;
-        if !options.schemas.is_empty() {
-            Box::pin(schemas::change(attempt, &mut prepared)).await?;
-        }
-        if view.directory.schemas(&self.write.at).next().is_some() {
-            Box::pin(schemas::remove_inherited(attempt, &mut prepared)).await?;
-        }
-        prepared.receipt.route = Some(route(kind, options, Stages::of(&view.directory, &self.write.at)));
-        match (approvals::clear(attempt, &mut prepared).await, what) {
-            (
-                Err(WriteError::Conflict(Conflict::NeedsApproval { .. })),
-                Validated::Objects { changes, format },
-            ) if options.when_busy == WhenBusy::Queue => {
-                let mut request = self.write.clone();
-                request.options.timing = Some(Timing::default());
-                prepared =
-                    Box::pin(prepare_objects(&Attempt { write: &request, ..*attempt }, changes, *format))
-                        .await?;
-                prepared.receipt.route = Some(Route::Queued);
-            }
-            (cleared, _) => cleared?,
-        }
-        if view.directory.queue(&self.write.at).next().is_some() {
-            Box::pin(overtaken::drop_with(attempt, &mut prepared)).await?;
-        }
-        Ok(prepared)
     }
 
     /// Proposes a prepared write. Every release passes here.
-    pub(super) async fn commit(&self, mut prepared: Prepared) -> Result<Receipt, WriteError> {
-        record_changes(&self.log, &self.documents, &mut prepared).await;
-        let Prepared { mutation, mut facts, receipt } = prepared;
+    pub(super) async fn commit(&self, mut proposal: Proposal) -> Result<Receipt, WriteError> {
+        record_changes(&self.log, &self.documents, &mut proposal).await;
+        let Proposal { mutation, mut facts, receipt, .. } = proposal;
         let mutation = mutation.ok_or(WriteError::Interrupted)?;
         // The log checks the bound of the queue before it takes facts, so the drops go ahead.
         // The turn keeps their places free.
@@ -315,15 +209,15 @@ impl<'a> Job<'a> {
     }
 
     /// Ends a write that makes no release.
-    async fn settle(&self, prepared: Prepared, what: &Validated<'_>) -> Result<Receipt, WriteError> {
-        if let Some(facts) = prepared.facts.filter(|facts| self.log.changes_pins(facts)) {
+    async fn settle(&self, proposal: Proposal, what: &Validated<'_>) -> Result<Receipt, WriteError> {
+        if let Some(facts) = proposal.facts.filter(|facts| self.log.changes_pins(facts)) {
             self.log.amend(facts).await?;
         }
         // Uses up the request id. Otherwise a delayed or repeated attempt could undo a later write.
         if self.log.propose(self.write.id, Mutation::Settle, None).await?.outcome != SETTLED {
             return self.first_receipt_behind_barrier(what).await?.ok_or(Refusal::RequestIdReused.into());
         }
-        Ok(prepared.receipt)
+        Ok(proposal.receipt)
     }
 
     async fn dry_run(&self, what: &Validated<'_>) -> Result<Receipt, WriteError> {

@@ -1,114 +1,49 @@
-//! Prepares the publish of a whole document.
+//! Proposes the publish of a whole document.
 
 use meridian_flags::findings::{Finding, rule};
 use meridian_flags::objects::{Id, changed_ids, with_change};
 use meridian_flags::pins::with_ended_stop;
-use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::facts::Origin;
 use meridian_model::rollout::Overrides;
-use meridian_model::state::PublishPlan;
-use meridian_model::{Document, Mutation, Refusal, Role, Shown};
+use meridian_model::{Document, Mutation, Role, Shown};
 
-use super::attempt::{Attempt, Prepared};
-use super::changes::describe_document;
-use super::checks::{Candidate, base, check, check_first, refuse_unaccepted, was_recent};
-use super::error::and_more;
-use super::faults::Written;
+use super::checks::was_recent;
 use super::log::gap_before;
 use super::pins::PinCheck;
+use super::proposal::{Attempt, Candidate, CandidateKind, Proposal};
 use super::queue::let_queue_go_first;
+use super::receipt::Written;
 use super::size::bounds;
 use super::validation::Valid;
+use super::wording::and_more;
 use super::{Author, Conflict, Effect, GitRevert, Mode, Pace, Receipt, Write, WriteError, schedule};
 
-pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Result<Prepared, WriteError> {
+pub(super) async fn propose_publish(attempt: &Attempt<'_>, valid: &Valid) -> Result<Proposal, WriteError> {
     let pins = attempt.pins();
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
     let is_dry_run = options.mode != Mode::Commit;
     check_named_policy(attempt)?;
 
-    // What the log would do. A refusal of the log is left to the log, which audits it.
-    let mut overrides = options.overrides();
-    let is_repeat =
-        |document| plan_publish(attempt, document, &options.overrides()).is_ok_and(|plan| plan.is_repeat);
-
-    // Pins. Stops give another document, and so does `keep_pins`.
-    let origin = options.source.unwrap_or(Origin::Publish);
-    let mut pin_check = PinCheck::new(pins.facts(origin), directory, at);
-    // A stop also needs to know of a file that equals the stopped form.
-    let is_stopped_form = || {
-        directory.pins(at).any(|(_, pin)| pin.stop.is_some())
-            && directory.release(at, directory.head(at)).is_some_and(|it| it.digest == valid.document.digest)
-    };
-    if !is_repeat(&valid.document) || is_stopped_form() {
-        pins.check_publish(&valid.document, &mut pin_check).await?;
-    }
-    // A file that differs only in what is kept, and in its layout, makes no version.
-    if options.keep_pins && pin_check.is_all_kept() {
-        let newest = directory.find_release(at, directory.head(at))?;
-        pin_check.kept = Some(attempt.documents.stored(&newest).await?);
-    }
-    if let Some(kept) = &pin_check.kept {
-        bounds(attempt.write, directory).check_rollback(kept)?;
-    }
-    let document = pin_check.kept.as_ref().unwrap_or(&valid.document).clone();
-    let is_repeat = is_repeat(&document);
+    let (document, mut pin_check) = with_pins(attempt, valid).await?;
+    let is_repeat = is_rolling_out(attempt, &document);
     if is_repeat {
         pin_check.ruling.leave_pins();
     }
     let git_revert = git_revert(attempt, &document).await?;
+    let mut overrides = options.overrides();
     overrides.replace |= git_revert.is_some();
     overrides.again |= pin_check.ruling.lifts_take_back();
     // Pins decide for a mirror, because a take-back pauses it if an object gets none.
-    overrides.again |= origin == Origin::Mirror && directory.reverted_with(at, document.digest).is_some();
-    let plan = plan_publish(attempt, &document, &overrides);
-    if let Err(pinned) = pins.refuse_pinned(&pin_check) {
-        // A pin tells more about a take-back than the log does.
-        let is_told = |refusal: &WriteError| {
-            matches!(refusal, WriteError::Refused(Refusal::RevertedBefore { .. }))
-                && pin_check.ruling.is_stopped_by_take_back()
-        };
-        return Err(plan.err().filter(|refusal| !is_told(refusal)).unwrap_or(pinned));
-    }
-
-    // The checks. The running rollout's document has passed them when that began.
-    let is_return = was_recent(attempt, [&valid.document, &document]);
-    let candidate =
-        Candidate { document: &document, content: valid.content, has_faults: valid.has_faults, is_return };
+    overrides.again |=
+        options.source == Some(Origin::Mirror) && directory.reverted_with(at, document.digest).is_some();
+    let plan = attempt.plan(&document, &options.pace.for_log(), &overrides).ok();
     let served = attempt.served_already(&document);
-    let mut warnings = Vec::new();
-    if served.is_none() && !is_repeat {
-        // The comparison comes first, because it derives the new index from the old one, which is much faster.
-        if let Some(old) = base(attempt) {
-            warnings = check(attempt, old, candidate).await?;
-        }
-        if valid.has_faults && directory.settled(at).is_none_or(|old| old.format != document.format) {
-            warnings.extend(check_first(attempt, &valid.warnings));
-        }
-        must_be_stoppable(attempt, &document).await?;
-        if valid.has_stop_records {
-            must_not_have_ended_stop(attempt, &document).await?;
-        }
-        // A running rollout takes precedence, because `--accept` would not help.
-        if let Err(unaccepted) = refuse_unaccepted(at, &warnings) {
-            return Err(plan.err().unwrap_or(unaccepted));
-        }
-        warnings.extend(untested_changes(attempt, &document).await);
-    }
-    let plan = match plan {
-        Err(refusal) if is_dry_run => return Err(refusal),
-        plan => plan.ok(),
-    };
-    let begins = match &plan {
-        Some(plan) if served.is_none() => plan.policy.as_ref(),
-        _ => None,
-    };
+    let begins = if served.is_none() { plan.as_ref().and_then(|plan| plan.policy.as_ref()) } else { None };
     if begins.is_some() {
         let_queue_go_first(attempt)?;
     }
 
-    // The receipt.
     let version = served.map(|served| served.version).or(plan.as_ref().map(|plan| plan.version)).unwrap_or(0);
     let effect = if served.is_some() || is_repeat { Effect::Unchanged } else { Effect::Released };
     let mut receipt = Receipt::new(effect, version);
@@ -120,23 +55,71 @@ pub(super) async fn prepare_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
     receipt.has_no_policy = options.pace == Pace::Policy && schedule::has_no_policy(directory, at);
     receipt.git_revert = git_revert;
     receipt.written = Written::whole(&document);
-    let facts = Some(pins.record(pin_check, &mut receipt));
-    receipt.warnings.extend(warnings);
-    receipt.warnings.extend(valid.warnings.iter().cloned());
-    if effect == Effect::Released && (options.describes || options.mode == Mode::DryRun) {
-        receipt.descriptions = Box::pin(describe_document(attempt, &document)).await;
-    }
     if is_dry_run {
-        if effect == Effect::Released {
-            receipt.warnings.extend(gap_before(attempt.write, directory, version));
-        }
         receipt.schedule = match begins {
             Some((_, policy)) => Some(schedule::planned(policy, version)),
             None => schedule::of_running(directory, at, version),
         };
     }
+    // Two forms of a flag that have no fault can have one together.
+    let may_have_faults = valid.has_faults || pin_check.ruling.keeps_change();
+    let met = pins.met(&pin_check);
+    let facts = Some(pins.record(pin_check, &mut receipt));
+    receipt.warnings.extend(valid.warnings.iter().cloned());
+
+    // The running rollout's document has passed the checks when that began.
+    let mut unchecked = Vec::new();
+    if effect == Effect::Released {
+        if valid.has_stop_records {
+            must_not_have_ended_stop(attempt, &document).await?;
+        }
+        receipt.warnings.extend(untested_changes(attempt, &document).await);
+        if is_dry_run {
+            receipt.warnings.extend(gap_before(attempt.write, directory, version));
+        }
+        let kind = CandidateKind::Authored {
+            faults: may_have_faults.then(|| valid.warnings.clone()),
+            is_return: was_recent(attempt, [&valid.document, &document]),
+        };
+        unchecked.push(Candidate {
+            old: attempt.base(),
+            document: document.clone(),
+            content: valid.content,
+            kind,
+        });
+    }
     let mutation = served.is_none().then(|| publish_mutation(attempt.write, document, overrides));
-    Ok(Prepared { mutation, facts, receipt })
+    Ok(Proposal { pins: met, unchecked, ..Proposal::new(mutation, facts, receipt) })
+}
+
+/// The document with the stops, and with the pinned changes that the write keeps.
+async fn with_pins(attempt: &Attempt<'_>, valid: &Valid) -> Result<(Document, PinCheck), WriteError> {
+    let Attempt { directory, write: Write { at, options, .. }, .. } = *attempt;
+    let pins = attempt.pins();
+    let mut pin_check = PinCheck::new(pins.facts(options.source.unwrap_or(Origin::Publish)), directory, at);
+    // A stop also needs to know of a file that equals the stopped form.
+    let is_stopped_form = || {
+        directory.pins(at).any(|(_, pin)| pin.stop.is_some())
+            && directory.release(at, directory.head(at)).is_some_and(|it| it.digest == valid.document.digest)
+    };
+    if !is_rolling_out(attempt, &valid.document) || is_stopped_form() {
+        pins.check_publish(&valid.document, &mut pin_check).await?;
+    }
+    // A file that differs only in what is kept, and in its layout, makes no version.
+    if pin_check.is_all_kept() && (options.keep_pins || pin_check.ruling.keeps_change()) {
+        let newest = directory.find_release(at, directory.head(at))?;
+        pin_check.kept = Some(attempt.documents.stored(&newest).await?);
+    }
+    if let Some(kept) = &pin_check.kept {
+        bounds(attempt.write, directory).check_rollback(kept)?;
+    }
+    Ok((pin_check.kept.as_ref().unwrap_or(&valid.document).clone(), pin_check))
+}
+
+/// Whether the write only repeats the document of the running rollout.
+fn is_rolling_out(attempt: &Attempt<'_>, document: &Document) -> bool {
+    let options = &attempt.write.options;
+    attempt.plan(document, &options.pace.for_log(), &options.overrides()).is_ok_and(|plan| plan.is_repeat)
 }
 
 /// The receipt of a retry, which the log's first outcome completes.
@@ -163,36 +146,6 @@ pub(super) fn publish_mutation(write: &Write, document: Document, overrides: Ove
         overrides,
         settled: None,
     }
-}
-
-fn plan_publish(
-    attempt: &Attempt<'_>,
-    document: &Document,
-    overrides: &Overrides,
-) -> Result<PublishPlan, WriteError> {
-    let Write { at, options, .. } = attempt.write;
-    attempt.directory.find_environment(at)?;
-    Ok(attempt.directory.plan_publish(
-        at,
-        document.digest,
-        document.format,
-        options.expect_version,
-        &attempt.write.options.pace.for_log(),
-        overrides,
-    )?)
-}
-
-/// Refuses flags that have no index, because no flag of the environment could then be stopped.
-async fn must_be_stoppable(attempt: &Attempt<'_>, document: &Document) -> Result<(), WriteError> {
-    // Each object and each reference takes several bytes.
-    let may_exceed = document.size_bytes > 4 * MAX_OBJECTS as u64;
-    if may_exceed
-        && document.format.has_flags()
-        && Box::pin(attempt.documents.index(document)).await?.is_err()
-    {
-        return Err(Conflict::TooManyFlags.into());
-    }
-    Ok(())
 }
 
 /// Refuses a file that was saved during a stop which has ended since, because it would make the stop the flag's definition.

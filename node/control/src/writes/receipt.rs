@@ -1,18 +1,20 @@
 //! What a write has done, or in a dry run would do.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_evaluation::Review;
 use meridian_flags::findings::Finding;
 use meridian_flags::objects::Id;
 use meridian_flags::pins::PinHit;
 use meridian_model::pin::Pin;
 use meridian_model::queue::QueuedChange;
-use meridian_model::{Release, RequestId, Version};
+use meridian_model::{Document, Release, RequestId, Version};
 use meridian_proto::admin::{Changed, Reached};
 use meridian_proto::admin_v2::Consequence;
 
-use super::faults::Written;
-use super::{Kind, Route, SyncStatus};
+use super::draft::Edited;
+use super::{Kind, Objection, Route, SyncStatus};
 
 pub(crate) struct Receipt {
     pub(crate) effect: Effect,
@@ -51,8 +53,8 @@ pub(crate) struct Receipt {
     pub(crate) entry: Option<(u64, Arc<QueuedChange>)>,
     /// The ids of the schemas that the write changes.
     pub(crate) changed_schemas: Vec<String>,
-    /// For a `flag rollback` without a version, the time of the oldest change that it undoes.
-    pub(super) undone_ms: Option<u64>,
+    /// Only a plan has any, because they refuse any other write.
+    pub(crate) objections: Vec<Objection>,
     /// What the last step reviews. `None` for a kill switch, whose receipt waits for no review.
     pub(super) written: Option<Box<Written>>,
 }
@@ -101,6 +103,27 @@ pub(crate) struct GitRevert {
     pub(crate) abort_suffices: bool,
 }
 
+/// What a write has made, or would make.
+pub(super) struct Written {
+    pub(super) document: Document,
+    /// The objects that a change of objects can affect. `None` for a whole document.
+    pub(super) ids: Option<BTreeSet<Id>>,
+}
+
+impl Written {
+    /// `None` for a format that nodes do not evaluate.
+    pub(super) fn whole(document: &Document) -> Option<Box<Self>> {
+        Review::covers(document.format).then(|| Box::new(Self { document: document.clone(), ids: None }))
+    }
+
+    pub(super) fn objects(edited: &Edited, changed: &[Id]) -> Option<Box<Self>> {
+        let mut written = Self::whole(&edited.document)?;
+        let users = edited.new.indirectly_to(&changed.iter().map(|id| &**id).collect::<Vec<_>>(), |_| true);
+        written.ids = Some(changed.iter().chain(users.into_iter().map(|it| &it.from)).cloned().collect());
+        Some(written)
+    }
+}
+
 impl Receipt {
     pub(super) fn new(effect: Effect, newest_version: Version) -> Self {
         Self {
@@ -127,7 +150,7 @@ impl Receipt {
             ignored: None,
             entry: None,
             changed_schemas: Vec::new(),
-            undone_ms: None,
+            objections: Vec::new(),
             written: None,
         }
     }

@@ -17,19 +17,19 @@ use meridian_model::rollout::{self, Overrides};
 use meridian_model::{Digest, Format, Mutation, Release, Version};
 use meridian_proto::formats::without_byte_order_mark;
 
-use super::attempt::{Attempt, Prepared};
-use super::objects::prepare_with_lost;
+use super::objects::propose_with_lost;
 use super::pins::PinCheck;
+use super::proposal::{Attempt, Proposal};
 use super::{Conflict, Effect, LostDocument, NamedChange, Options, Pace, Receipt, What, Write, WriteError};
 
 /// Keeps the receipt within one message.
 const MAX_DIFFERENCES: usize = 1_000;
 
 /// Without a `source`, the operator waives the comparison.
-pub(super) async fn prepare_reconciliation(
+pub(super) async fn propose_reconciliation(
     attempt: &Attempt<'_>,
     source: Option<&LostDocument>,
-) -> Result<Prepared, WriteError> {
+) -> Result<Proposal, WriteError> {
     let Attempt { directory, documents, write, .. } = *attempt;
     let at = &write.at;
     let environment = directory.find_environment(at)?;
@@ -54,19 +54,19 @@ pub(super) async fn prepare_reconciliation(
         },
     });
     let changes: Vec<_> = changes.collect();
-    let mut prepared = if changes.is_empty() {
+    let mut proposal = if changes.is_empty() {
         republish(attempt, newest, "reconciled").await?
     } else {
         let reason = "it was off before the cluster was restored".to_owned();
         let options = Options { pace: Pace::Now, reason, mode: write.options.mode, ..Options::default() };
         let what = What::Objects { changes: changes.clone(), format: None };
         let write = Write { at: at.clone(), id: write.id, what, options };
-        prepare_with_lost(&Attempt { write: &write, ..*attempt }, &changes, None, Some(&lost)).await?
+        propose_with_lost(&Attempt { write: &write, ..*attempt }, &changes, None, Some(&lost)).await?
     };
-    prepared.receipt.descriptions = differences(attempt, &prepared, &lost).await?;
-    prepared.receipt.warnings.retain(|warning| warning.rule != rule::HISTORY_GAP);
-    prepared.receipt.warnings.extend(about_source(attempt, source, newest, &prepared.receipt.descriptions));
-    Ok(prepared)
+    proposal.receipt.descriptions = differences(attempt, &proposal, &lost).await?;
+    proposal.receipt.warnings.retain(|warning| warning.rule != rule::HISTORY_GAP);
+    proposal.receipt.warnings.extend(about_source(attempt, source, newest, &proposal.receipt.descriptions));
+    Ok(proposal)
 }
 
 /// Refuses a document that cannot tell what was lost, because finding no stop in it would pass for evidence.
@@ -109,7 +109,7 @@ async fn read(
 }
 
 /// Serves the restored documents under new versions. A paused rollout stays in its stage.
-async fn republish(attempt: &Attempt<'_>, newest: &Release, message: &str) -> Result<Prepared, WriteError> {
+async fn republish(attempt: &Attempt<'_>, newest: &Release, message: &str) -> Result<Proposal, WriteError> {
     let Attempt { directory, documents, write, .. } = *attempt;
     let at = &write.at;
     let document = documents.stored(newest).await?;
@@ -134,16 +134,16 @@ async fn republish(attempt: &Attempt<'_>, newest: &Release, message: &str) -> Re
         pace,
         overrides,
     };
-    Ok(Prepared { mutation: Some(publish), facts, receipt })
+    Ok(Proposal::new(Some(publish), facts, receipt))
 }
 
 /// What the `lost` document has beyond the new version. Of a rollout's two documents, it takes the closer one.
 async fn differences(
     attempt: &Attempt<'_>,
-    prepared: &Prepared,
+    proposal: &Proposal,
     lost: &Arc<Index>,
 ) -> Result<Vec<String>, WriteError> {
-    let Some(Mutation::Publish { document, pace, .. }) = &prepared.mutation else { return Ok(Vec::new()) };
+    let Some(Mutation::Publish { document, pace, .. }) = &proposal.mutation else { return Ok(Vec::new()) };
     let settled = if let rollout::Pace::Switch(settled) = pace { Some(&**settled) } else { None };
     let mut released = Vec::new();
     for document in settled.into_iter().chain([document]).filter(|it| it.format == lost.format()) {

@@ -16,7 +16,6 @@ use meridian_serve::auth::{Addresses, Operator};
 use tokio::time::Instant;
 
 use super::WriteError;
-use super::route::{Kind, classify};
 
 /// A larger change is a whole publish.
 pub(crate) const MAX_OBJECT_CHANGES: usize = 10_000;
@@ -40,6 +39,23 @@ pub(crate) struct Write {
     pub(crate) id: RequestId,
     pub(crate) what: What,
     pub(crate) options: Options,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Kind {
+    /// Nothing but stops.
+    Stop,
+    /// Nothing but resumes.
+    Resume,
+    /// Any other change that only sets switches.
+    Switch,
+    Edit,
+    Document,
+    /// Also an abort, a revert, and the undoing of the last change of flags.
+    Rollback,
+    List,
+    Reconciliation,
+    Schemas,
 }
 
 #[derive(Clone)]
@@ -169,7 +185,7 @@ pub(crate) enum Mode {
     #[default]
     Commit,
     DryRun,
-    /// A dry run that lists the pins which stop it.
+    /// A dry run whose receipt lists the objections, instead of being refused for them.
     Plan,
 }
 
@@ -201,6 +217,12 @@ impl Sender {
 
     pub(super) fn time_left(&self) -> Duration {
         self.deadline.saturating_duration_since(Instant::now())
+    }
+}
+
+impl Kind {
+    pub(super) fn only_switches(self) -> bool {
+        matches!(self, Self::Stop | Self::Resume | Self::Switch)
     }
 }
 
@@ -399,6 +421,32 @@ impl Write {
     }
 }
 
+fn classify(what: &What, options: &Options) -> Kind {
+    let changes = match what {
+        What::Objects { changes, .. } => changes,
+        What::Document { .. } => return Kind::Document,
+        What::Rollback(_) => return Kind::Rollback,
+        What::List(..) => return Kind::List,
+        What::Reconciliation(_) => return Kind::Reconciliation,
+        What::Schemas => return Kind::Schemas,
+    };
+    let all = |test: fn(&ObjectChange) -> bool| changes.iter().all(|named| test(&named.change));
+    if options.mirror.is_some() {
+        // A mirror changes objects only to copy their switches, or to take their launch back.
+        Kind::Switch
+    } else if all(ObjectChange::is_stop) {
+        Kind::Stop
+    } else if all(|change| *change == ObjectChange::Resume) {
+        Kind::Resume
+    } else if all(|change| *change == ObjectChange::AsInVersion(0)) {
+        Kind::Rollback
+    } else if all(ObjectChange::is_switch) {
+        Kind::Switch
+    } else {
+        Kind::Edit
+    }
+}
+
 /// The versions that objects are taken from.
 pub(crate) fn old_versions(changes: &[NamedChange]) -> BTreeSet<Version> {
     let versions = changes.iter().filter_map(|named| match named.change {
@@ -442,4 +490,36 @@ pub(crate) fn reason(given: &str) -> Result<(), WriteError> {
 
 fn invalid(text: String) -> Result<(), WriteError> {
     Err(WriteError::Invalid(text))
+}
+
+#[cfg(test)]
+mod tests {
+    use meridian_model::queue::{Edit, EditKind};
+
+    use super::*;
+
+    fn objects(changes: &[ObjectChange]) -> What {
+        let named = |change: &ObjectChange| NamedChange { name: "a".to_owned(), change: change.clone() };
+        What::Objects { changes: changes.iter().map(named).collect(), format: None }
+    }
+
+    #[test]
+    fn only_a_write_of_nothing_but_stops_is_a_stop() {
+        use ObjectChange::{AsInVersion, Delete, Resume, Stop, Switch};
+        let edit = Edit { kind: EditKind::Rules, json: "{}".into(), active: Some(false) };
+        for (changes, kind) in [
+            (vec![Stop(None), Stop(Some("5".to_owned()))], Kind::Stop),
+            (vec![Stop(None), Switch(false)], Kind::Switch),
+            (vec![Stop(None), Switch(true)], Kind::Switch),
+            (vec![Stop(None), Resume], Kind::Switch),
+            (vec![Stop(None), Delete], Kind::Edit),
+            (vec![ObjectChange::Edit(edit)], Kind::Edit),
+            (vec![Resume, Resume], Kind::Resume),
+            (vec![AsInVersion(0)], Kind::Rollback),
+            (vec![AsInVersion(0), Delete], Kind::Edit),
+            (vec![AsInVersion(3)], Kind::Edit),
+        ] {
+            assert_eq!(classify(&objects(&changes), &Options::default()), kind, "{changes:?}");
+        }
+    }
 }

@@ -8,14 +8,14 @@ use meridian_model::state::Remembered;
 use meridian_model::{Mutation, Outcome, Refusal, Release, Version, checksum, wire};
 use meridian_replication::Committed;
 
-use super::attempt::Attempt;
 use super::lists::list_mutation;
 use super::log::Log;
 use super::objects::repeat::repeated_objects;
-use super::pipeline::Validated;
+use super::proposal::Attempt;
 use super::publish::{publish_mutation, repeated_publish};
 use super::queue::{entry_of, place_in_queue};
 use super::rollback::rollback_mutation;
+use super::validation::Validated;
 use super::{Effect, ListChanged, Receipt, To, WhenBusy, Write, WriteError};
 
 /// Begins each hash that is not that of a mutation. A leader of 0.7.0 has remembered the mutation that it derived instead,

@@ -1,10 +1,9 @@
-//! Prepares the ways back: a rollback, the abort of a rollout, and its revert by a guard. None of them fails for a document
+//! Proposes the ways back: a rollback, the abort of a rollout, and its revert by a guard. None of them fails for a document
 //! that cannot be compared. A pin refuses an abort only if a policy-only token would end a colleague's stop.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use meridian_flags::findings::{Severity, rule};
 use meridian_flags::pins::{Effect as PinEffect, Writer};
 use meridian_model::bounds::MAX_TEXT_BYTES;
 use meridian_model::facts::{Origin, Seen};
@@ -12,16 +11,15 @@ use meridian_model::pin::Cause;
 use meridian_model::rollout::{Rollout, Step};
 use meridian_model::state::Directory;
 use meridian_model::{Document, Mutation, Refusal, Release, Shown, Version};
-use meridian_replication::failpoint::planted;
 
-use super::attempt::{Attempt, Prepared};
 use super::changes::describe_document;
-use super::checks::{Candidate, check_rollback, refuse_unaccepted};
-use super::error::and_more;
-use super::pins::PinCheck;
-use super::rollback_target::{flag_rollback_after, hidden_by_stop, unrelated_stop};
+use super::pins::{MetPins, PinCheck};
+use super::proposal::{Attempt, Proposal};
+use super::proposal::{Candidate, CandidateKind};
+use super::rollback_target::{flag_rollback_after, hidden_by_stop, must_be_tested, unrelated_stop};
 use super::size::bounds;
 use super::targets::{has_bound_keys, review_targets};
+use super::wording::and_more;
 use super::{Conflict, Effect, Mode, Receipt, To, Write, WriteError};
 
 /// Two operators who take a release back within this time react to the same fault.
@@ -39,12 +37,12 @@ enum Choice {
 
 /// The plain rollback of an environment.
 struct Previous {
-    prepared: Prepared,
+    proposal: Proposal,
     undone: Arc<Release>,
     target: Arc<Release>,
 }
 
-pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Prepared, WriteError> {
+pub(super) async fn propose_rollback(attempt: &Attempt<'_>, to: To) -> Result<Proposal, WriteError> {
     let Write { at, options, .. } = attempt.write;
     let step = |version, step| {
         let reason = options.reason.clone();
@@ -63,8 +61,7 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
                 attempt.directory.last_rollout(at).filter(|last| last.is_running() || version.is_some());
             let last = last.ok_or_else(|| Conflict::NoRollout(at.clone()))?;
             let version = version.unwrap_or(last.version);
-            let spares_mitigation =
-                matches!(to, To::AbortUnlessMitigation(_)) && !planted("check-aborts-retreat");
+            let spares_mitigation = matches!(to, To::AbortUnlessMitigation(_));
             if spares_mitigation && last.covers(version) && attempt.is_mitigation_running().await? {
                 return Ok(ignore_abort(attempt, last));
             }
@@ -75,13 +72,13 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
         To::Previous if means_abort(attempt) => {
             let reason = if options.message.is_empty() { &options.reason } else { &options.message };
             let mutation = rollback_mutation(attempt.write, 0, reason.clone(), None);
-            let mut prepared = take_back(attempt, Origin::Abort, mutation).await?;
+            let mut proposal = take_back(attempt, Origin::Abort, mutation).await?;
             if let Some(settled) = attempt.directory.settled(at)
                 && let Ok(document) = attempt.documents.stored(settled).await
             {
-                prepared.receipt.descriptions = describe_document(attempt, &document).await;
+                proposal.receipt.descriptions = describe_document(attempt, &document).await;
             }
-            Ok(prepared)
+            Ok(proposal)
         }
         To::Previous => restore_previous(attempt).await,
         To::Version(version) => {
@@ -92,14 +89,14 @@ pub(super) async fn prepare_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
                 && let Ok(previous) = find_previous(attempt).await
                 && previous.target.version == version
             {
-                return Ok(previous.prepared);
+                return Ok(previous.proposal);
             }
             restore(attempt, version, Choice::Named).await
         }
     }
 }
 
-fn ignore_abort(attempt: &Attempt<'_>, mitigation: &Rollout) -> Prepared {
+fn ignore_abort(attempt: &Attempt<'_>, mitigation: &Rollout) -> Proposal {
     let mut receipt = Receipt::new(Effect::Unchanged, mitigation.newest);
     receipt.revision = attempt.revision;
     receipt.ignored = Some(format!(
@@ -107,21 +104,21 @@ fn ignore_abort(attempt: &Attempt<'_>, mitigation: &Rollout) -> Prepared {
          end it with `meridian rollout abort {} --reason TEXT`",
         mitigation.version, attempt.write.at
     ));
-    Prepared { mutation: None, facts: None, receipt }
+    Proposal::new(None, None, receipt)
 }
 
 /// No operator reads the receipt of a guard, so its reason names the stops that end.
-fn name_ended_stops(mut prepared: Prepared) -> Prepared {
+fn name_ended_stops(mut proposal: Proposal) -> Proposal {
     let mut ended =
-        prepared.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect == PinEffect::Undone);
-    if let (Some(first), Some(Mutation::StepRollout { reason, .. })) = (ended.next(), &mut prepared.mutation)
+        proposal.receipt.pins.iter().filter(|hit| hit.pin.stop.is_some() && hit.effect == PinEffect::Undone);
+    if let (Some(first), Some(Mutation::StepRollout { reason, .. })) = (ended.next(), &mut proposal.mutation)
     {
         let note =
             format!("; this ends the kill switch of {}{}", Shown(&first.pin.id), and_more(ended.count()));
         reason.truncate(reason.floor_char_boundary(MAX_TEXT_BYTES.saturating_sub(note.len())));
         reason.push_str(&note);
     }
-    prepared
+    proposal
 }
 
 /// Prepares a mutation that ends the running rollout, and brings back the settled document.
@@ -129,7 +126,7 @@ async fn take_back(
     attempt: &Attempt<'_>,
     origin: Origin,
     mutation: Mutation,
-) -> Result<Prepared, WriteError> {
+) -> Result<Proposal, WriteError> {
     let pins = attempt.pins();
     let directory = attempt.directory;
     let at = &attempt.write.at;
@@ -161,7 +158,7 @@ async fn take_back(
             }
         }
     }
-    pins.refuse_guarded(&pin_check)?;
+    let met = MetPins { guarded: pin_check.ruling.guarded.clone(), ..MetPins::default() };
     let version = directory.environment(at).map_or(0, |environment| environment.next_version());
     let mut receipt = Receipt::new(Effect::Aborted, version);
     if attempt.write.options.mode != Mode::Commit {
@@ -170,13 +167,13 @@ async fn take_back(
         receipt.release = Some(draft_copy(attempt, settled, version));
     }
     let facts = Some(pins.record(pin_check, &mut receipt));
-    Ok(Prepared { mutation: Some(mutation), facts, receipt })
+    Ok(Proposal { pins: met, ..Proposal::new(Some(mutation), facts, receipt) })
 }
 
-async fn restore_previous(attempt: &Attempt<'_>) -> Result<Prepared, WriteError> {
+async fn restore_previous(attempt: &Attempt<'_>) -> Result<Proposal, WriteError> {
     let at = &attempt.write.at;
     must_not_follow_take_back(attempt, attempt.directory.find_environment(at)?.head)?;
-    let Previous { prepared, undone, target } = find_previous(attempt).await?;
+    let Previous { proposal, undone, target } = find_previous(attempt).await?;
     if let Some(release) = flag_rollback_after(attempt, &target) {
         return Err(Conflict::FlagRolledBack { at: at.clone(), release, target: target.version }.into());
     }
@@ -184,7 +181,7 @@ async fn restore_previous(attempt: &Attempt<'_>) -> Result<Prepared, WriteError>
         Some(stop) => {
             Err(Conflict::StopIsNewer { at: at.clone(), stop: Box::new(stop), target: target.version }.into())
         }
-        None => Ok(prepared),
+        None => Ok(proposal),
     }
 }
 
@@ -198,16 +195,16 @@ async fn find_previous(attempt: &Attempt<'_>) -> Result<Previous, WriteError> {
     loop {
         let earlier = hidden_by_stop(attempt, &undone).or_else(|| directory.earlier_than(at, undone.version));
         let target = directory.find_release(at, earlier.ok_or_else(no_earlier)?)?;
-        let prepared = restore(attempt, target.version, Choice::Previous).await?;
-        if prepared.mutation.is_some() || skipped == MAX_SKIPPED_SWITCHES {
-            return Ok(Previous { prepared, undone, target });
+        let proposal = restore(attempt, target.version, Choice::Previous).await?;
+        if proposal.mutation.is_some() || proposal.pins.is_against() || skipped == MAX_SKIPPED_SWITCHES {
+            return Ok(Previous { proposal, undone, target });
         }
         undone = target;
         skipped += 1;
     }
 }
 
-async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Result<Prepared, WriteError> {
+async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Result<Proposal, WriteError> {
     let pins = attempt.pins();
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
@@ -219,26 +216,16 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         // The log refuses the version, and audits that.
         Err(_) => {
             let mutation = Some(rollback_mutation(attempt.write, version, options.message.clone(), None));
-            return Ok(Prepared {
-                mutation,
-                facts: Some(pin_check.facts),
-                receipt: Receipt::new(Effect::Released, 0),
-            });
+            return Ok(Proposal::new(mutation, Some(pin_check.facts), Receipt::new(Effect::Released, 0)));
         }
     };
-    if !planted("rollback-untested") {
-        must_be_tested(attempt, &target)?;
-    }
-    // Undoing the last publish is the way out of a wrong format.
-    let may_change_format = choice == Choice::Previous;
+    must_be_tested(attempt, &target)?;
     let undoes = undone_disabling(attempt, &target, choice);
     let document = attempt.documents.stored(&target).await?;
     let bounds = bounds(attempt.write, directory);
     bounds.check_rollback(&document)?;
-    if !planted("pins-skip-rollback") {
-        let writer = Writer { undoes, ..pins.writer(Origin::Rollback) };
-        pins.check_document(writer, Some(Cause::TakenBack), &document, Some(&target), &mut pin_check).await?;
-    }
+    let writer = Writer { undoes, ..pins.writer(Origin::Rollback) };
+    pins.check_document(writer, Some(Cause::TakenBack), &document, Some(&target), &mut pin_check).await?;
     let kept = pin_check.kept.clone();
     let environment = directory.find_environment(at)?;
     let now = BTreeMap::from_iter(pins.published_at(environment.head));
@@ -251,7 +238,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         }
         kept => attempt.served_already(kept.as_ref().unwrap_or(&document)),
     };
-    pins.refuse_pinned(&pin_check)?;
+    let met = pins.met(&pin_check);
 
     let mut receipt =
         Receipt::new(if served.is_some() { Effect::Unchanged } else { Effect::Released }, environment.head);
@@ -260,24 +247,20 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         receipt.revision = attempt.revision;
         pin_check.ruling.leave_pins();
         let facts = Some(pins.record(pin_check, &mut receipt));
-        return Ok(Prepared { mutation: None, facts, receipt });
+        return Ok(Proposal { pins: met, ..Proposal::new(None, facts, receipt) });
     }
     kept.iter().try_for_each(|kept| bounds.check_rollback(kept))?;
     receipt.warnings.extend(bounds.warning(kept.as_ref().unwrap_or(&document)));
-    let content = attempt.documents.content(&target).await?;
     let candidate = Candidate {
-        document: kept.as_ref().unwrap_or(&document),
-        content,
-        has_faults: false,
-        is_return: true,
+        old: attempt.base(),
+        document: kept.as_ref().unwrap_or(&document).clone(),
+        content: attempt.documents.content(&target).await?,
+        kind: CandidateKind::Rollback { may_change_format: choice == Choice::Previous },
     };
-    let mut warnings = check_rollback(attempt, candidate).await?;
-    for finding in warnings.iter_mut().filter(|it| may_change_format && it.rule == rule::CHANGE_FORMAT) {
-        finding.severity = Severity::Warning;
-    }
-    refuse_unaccepted(at, &warnings)?;
     if has_bound_keys(attempt.write, directory) {
-        warnings.extend(review_targets(attempt.documents, attempt.write, directory, &document).await?);
+        receipt
+            .warnings
+            .extend(review_targets(attempt.documents, attempt.write, directory, &document).await?);
     }
     receipt.descriptions = describe_document(attempt, kept.as_ref().unwrap_or(&document)).await;
     let mutation = rollback_mutation(attempt.write, version, options.message.clone(), kept);
@@ -287,8 +270,7 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
         receipt.release = Some(draft_copy(attempt, &target, environment.next_version()));
     }
     let facts = Some(pins.record(pin_check, &mut receipt));
-    receipt.warnings.extend(warnings);
-    Ok(Prepared { mutation: Some(mutation), facts, receipt })
+    Ok(Proposal { pins: met, unchecked: vec![candidate], ..Proposal::new(Some(mutation), facts, receipt) })
 }
 
 /// The version whose disabled flags a rollback turns on again, because that edit is the change that it undoes.
@@ -374,32 +356,6 @@ fn must_not_follow_take_back(attempt: &Attempt<'_>, head: Version) -> Result<(),
         );
     }
     Ok(())
-}
-
-/// A rollback to a document that never left its stages would take it to all regions.
-pub(super) fn must_be_tested(attempt: &Attempt<'_>, target: &Release) -> Result<(), WriteError> {
-    let Attempt { write, directory, .. } = *attempt;
-    let Write { at, options, .. } = write;
-    if directory.settled(at).is_some_and(|settled| settled.digest == target.digest) {
-        return Ok(());
-    }
-    let has_target = |running: &Arc<Rollout>| running.digests.contains(&target.digest);
-    if directory.running_rollout(at).is_some_and(has_target) {
-        return Err(Conflict::UntestedVersion { at: at.clone(), version: target.version }.into());
-    }
-    // The log refuses the document of the last take-back, in its own words.
-    let is_left_to_log = directory.reverted_with(at, target.digest).is_some();
-    match directory.cut_short_by(at, target.version) {
-        Some(successor) if !options.again && !is_left_to_log => {
-            let by = successor.author.clone();
-            let reason = match successor.provenance.origin {
-                Some(Origin::Abort | Origin::Revert) => successor.message.clone(),
-                _ => format!("version {} went to all regions instead", successor.version),
-            };
-            Err(Conflict::TakenBack { at: at.clone(), version: target.version, by, reason }.into())
-        }
-        _ => Ok(()),
-    }
 }
 
 fn is_recent(attempt: &Attempt<'_>, time_ms: u64) -> bool {

@@ -1,14 +1,15 @@
-//! Finds what a plain rollback must know about stops and about rollbacks of single flags.
+//! Finds what a rollback must know about stops, about rollbacks of single flags, and about versions that never left their stages.
 
 use std::sync::Arc;
 
 use meridian_flags::objects::{Id, Index, changed_ids};
 use meridian_model::facts::Origin;
 use meridian_model::pin::Pin;
+use meridian_model::rollout::Rollout;
 use meridian_model::{Release, Version};
 
-use super::WriteError;
-use super::attempt::Attempt;
+use super::proposal::Attempt;
+use super::{Conflict, Write, WriteError};
 
 /// The version before an edit that has changed only the authored document, and so has the same digest.
 pub(super) fn hidden_by_stop(attempt: &Attempt<'_>, release: &Release) -> Option<Version> {
@@ -55,4 +56,30 @@ pub(super) async fn unrelated_stop(
         Ok(if is_related { None } else { stops.pop() })
     };
     documents.run(find).await
+}
+
+/// A rollback to a document that never left its stages would take it to all regions.
+pub(super) fn must_be_tested(attempt: &Attempt<'_>, target: &Release) -> Result<(), WriteError> {
+    let Attempt { write, directory, .. } = *attempt;
+    let Write { at, options, .. } = write;
+    if directory.settled(at).is_some_and(|settled| settled.digest == target.digest) {
+        return Ok(());
+    }
+    let has_target = |running: &Arc<Rollout>| running.digests.contains(&target.digest);
+    if directory.running_rollout(at).is_some_and(has_target) {
+        return Err(Conflict::UntestedVersion { at: at.clone(), version: target.version }.into());
+    }
+    // The log refuses the document of the last take-back, in its own words.
+    let is_left_to_log = directory.reverted_with(at, target.digest).is_some();
+    match directory.cut_short_by(at, target.version) {
+        Some(successor) if !options.again && !is_left_to_log => {
+            let by = successor.author.clone();
+            let reason = match successor.provenance.origin {
+                Some(Origin::Abort | Origin::Revert) => successor.message.clone(),
+                _ => format!("version {} went to all regions instead", successor.version),
+            };
+            Err(Conflict::TakenBack { at: at.clone(), version: target.version, by, reason }.into())
+        }
+        _ => Ok(()),
+    }
 }

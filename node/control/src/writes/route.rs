@@ -1,27 +1,9 @@
-//! Decides what kind of write a request is, and which way it takes to the regions. Both functions are pure.
+//! Decides which way a write takes to the regions.
 
 use meridian_model::EnvironmentRef;
-use meridian_model::queue::ObjectChange;
 use meridian_model::state::Directory;
 
-use super::{Options, Pace, What, WhenBusy};
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// Nothing but stops.
-    Stop,
-    /// Nothing but resumes.
-    Resume,
-    /// Any other change that only sets switches.
-    Switch,
-    Edit,
-    Document,
-    /// Also an abort, a revert, and the undoing of the last change of flags.
-    Rollback,
-    List,
-    Reconciliation,
-    Schemas,
-}
+use super::{Kind, Options, Pace, WhenBusy};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Route {
@@ -39,12 +21,6 @@ pub(super) struct Stages {
     is_rolling_out: bool,
     /// The policy lets every switch skip them.
     spare_switches: bool,
-}
-
-impl Kind {
-    pub(super) fn only_switches(self) -> bool {
-        matches!(self, Self::Stop | Self::Resume | Self::Switch)
-    }
 }
 
 impl Stages {
@@ -66,32 +42,6 @@ impl Stages {
     }
 }
 
-pub(super) fn classify(what: &What, options: &Options) -> Kind {
-    let changes = match what {
-        What::Objects { changes, .. } => changes,
-        What::Document { .. } => return Kind::Document,
-        What::Rollback(_) => return Kind::Rollback,
-        What::List(..) => return Kind::List,
-        What::Reconciliation(_) => return Kind::Reconciliation,
-        What::Schemas => return Kind::Schemas,
-    };
-    let all = |test: fn(&ObjectChange) -> bool| changes.iter().all(|named| test(&named.change));
-    if options.mirror.is_some() {
-        // A mirror changes objects only to copy their switches, or to take their launch back.
-        Kind::Switch
-    } else if all(ObjectChange::is_stop) {
-        Kind::Stop
-    } else if all(|change| *change == ObjectChange::Resume) {
-        Kind::Resume
-    } else if all(|change| *change == ObjectChange::AsInVersion(0)) {
-        Kind::Rollback
-    } else if all(ObjectChange::is_switch) {
-        Kind::Switch
-    } else {
-        Kind::Edit
-    }
-}
-
 pub(super) fn route(kind: Kind, options: &Options, stages: Stages) -> Route {
     match kind {
         Kind::Stop | Kind::Rollback | Kind::List | Kind::Reconciliation | Kind::Schemas => Route::Immediate,
@@ -106,35 +56,7 @@ pub(super) fn route(kind: Kind, options: &Options, stages: Stages) -> Route {
 
 #[cfg(test)]
 mod tests {
-    use meridian_model::queue::{Edit, EditKind};
-
     use super::*;
-    use crate::writes::NamedChange;
-
-    fn objects(changes: &[ObjectChange]) -> What {
-        let named = |change: &ObjectChange| NamedChange { name: "a".to_owned(), change: change.clone() };
-        What::Objects { changes: changes.iter().map(named).collect(), format: None }
-    }
-
-    #[test]
-    fn only_a_write_of_nothing_but_stops_is_a_stop() {
-        use ObjectChange::{AsInVersion, Delete, Resume, Stop, Switch};
-        let edit = Edit { kind: EditKind::Rules, json: "{}".into(), active: Some(false) };
-        for (changes, kind) in [
-            (vec![Stop(None), Stop(Some("5".to_owned()))], Kind::Stop),
-            (vec![Stop(None), Switch(false)], Kind::Switch),
-            (vec![Stop(None), Switch(true)], Kind::Switch),
-            (vec![Stop(None), Resume], Kind::Switch),
-            (vec![Stop(None), Delete], Kind::Edit),
-            (vec![ObjectChange::Edit(edit)], Kind::Edit),
-            (vec![Resume, Resume], Kind::Resume),
-            (vec![AsInVersion(0)], Kind::Rollback),
-            (vec![AsInVersion(0), Delete], Kind::Edit),
-            (vec![AsInVersion(3)], Kind::Edit),
-        ] {
-            assert_eq!(classify(&objects(&changes), &Options::default()), kind, "{changes:?}");
-        }
-    }
 
     #[test]
     fn route_follows_kind_options_and_stages() {

@@ -5,16 +5,31 @@
 use meridian_model::rollout::{Rollout, RolloutState, duration_text};
 use meridian_model::{EnvironmentRef, Refusal};
 
-use super::error::OperatorStep;
-use super::{Shared, WriteError};
+use super::objection::OperatorStep;
+use super::{Objection, Shared, WriteError};
 
 /// Leaves other errors as they are, and so the refusal of a rollout that has ended since.
 pub(super) fn explain(shared: &Shared, at: &EnvironmentRef, error: WriteError) -> WriteError {
-    let WriteError::Refused(Refusal::RolloutRunning { version, .. }) = error else { return error };
+    match error {
+        WriteError::Refused(refusal) => {
+            explained(shared, at, &refusal).map_or(refusal.into(), WriteError::from)
+        }
+        WriteError::Objections(mut objections) => {
+            if let Objection::Log(refusal) = &objections[0]
+                && let Some(explained) = explained(shared, at, refusal)
+            {
+                objections[0] = explained;
+            }
+            WriteError::Objections(objections)
+        }
+        error => error,
+    }
+}
+
+fn explained(shared: &Shared, at: &EnvironmentRef, refusal: &Refusal) -> Option<Objection> {
+    let Refusal::RolloutRunning { version, .. } = *refusal else { return None };
     let directory = &shared.handle.catalog().view().directory;
-    let Some(rollout) = directory.running_rollout(at).filter(|it| it.version == version) else {
-        return error;
-    };
+    let rollout = directory.running_rollout(at).filter(|it| it.version == version)?;
     let author = directory.release(at, version).map(|release| format!(" by {}", release.author));
     let held = (&at.to_string(), version, rollout.stage());
     let holds = shared.access.adoption.holds.lock();
@@ -27,7 +42,7 @@ pub(super) fn explain(shared: &Shared, at: &EnvironmentRef, error: WriteError) -
     };
     let fact =
         format!("{at} is rolling out version {version}{}, which {progress}", author.unwrap_or_default());
-    WriteError::RolloutRunning { at: at.clone(), fact, step }
+    Some(Objection::RolloutRunning { at: at.clone(), fact, step })
 }
 
 fn progress(rollout: &Rollout, hold: Option<&str>, ticks: u64) -> String {

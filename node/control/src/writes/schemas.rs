@@ -14,14 +14,14 @@ use meridian_model::{Document, Format, Mutation, Release};
 use meridian_proto::formats::ALL_SCHEMAS_STATE_VERSION;
 use meridian_serve::objects;
 
-use super::attempt::{Attempt, Prepared};
-use super::authored::if_indexed;
-use super::{Conflict, Kind, WriteError};
+use super::pins::if_indexed;
+use super::proposal::{Attempt, Proposal};
+use super::{Conflict, Kind, Objection, WriteError};
 
 /// More would not fit into a refusal.
 const MAX_FINDINGS: usize = 10;
 
-/// Refuses the values that fail a schema, unless `old` has them too or the write changes that schema. Returns the warnings.
+/// Has an error for each value that fails a schema, unless `old` has it too or the write changes that schema.
 pub(super) async fn check(
     attempt: &Attempt<'_>,
     old: &Release,
@@ -42,7 +42,7 @@ pub(super) async fn check(
     let work = move || {
         let is_changed = |id: &str| id == DOCUMENT || old.as_ref().is_none_or(|old| old.differs(&new, id));
         let changed = schemas.iter().filter(|(id, _)| is_changed(id));
-        refuse(changed.flat_map(|(id, text)| findings(id, text, old.as_deref(), &[&new])))
+        Ok(first(changed.flat_map(|(id, text)| findings(id, text, old.as_deref(), &[&new]))))
     };
     documents.run(work).await
 }
@@ -50,16 +50,16 @@ pub(super) async fn check(
 /// Removes the schema of a deleted flag when a new flag takes its name. Until then it stays, for a rollback of the deletion.
 pub(super) async fn remove_inherited(
     attempt: &Attempt<'_>,
-    prepared: &mut Prepared,
+    proposal: &mut Proposal,
 ) -> Result<(), WriteError> {
-    let (Some(Mutation::Publish { document, .. }), Some(facts)) = (&prepared.mutation, &mut prepared.facts)
+    let (Some(Mutation::Publish { document, .. }), Some(facts)) = (&proposal.mutation, &mut proposal.facts)
     else {
         return Ok(());
     };
     for id in inherited(attempt, document).await? {
         let message =
             format!("{} is new, so the schema of the deleted flag of that name is removed", subject(&id));
-        prepared.receipt.warnings.push(Finding::warning(rule::SCHEMA_REMOVED, message));
+        proposal.receipt.warnings.push(Finding::warning(rule::SCHEMA_REMOVED, message));
         facts.schemas.push(SchemaChange { id, text: None });
     }
     Ok(())
@@ -88,11 +88,11 @@ fn asked_for<'a>(attempt: &Attempt<'a>, id: &str) -> Option<&'a SchemaChange> {
 }
 
 /// Adds the write's own schemas to its facts. Each document that regions serve after the write must match them.
-pub(super) async fn change(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Result<(), WriteError> {
+pub(super) async fn change(attempt: &Attempt<'_>, proposal: &mut Proposal) -> Result<(), WriteError> {
     let Attempt { directory, documents, write, .. } = *attempt;
     let at = &write.at;
     directory.find_environment(at)?;
-    let served = match &prepared.mutation {
+    let served = match &proposal.mutation {
         Some(Mutation::Publish { document, .. }) => vec![index(attempt, document).await?],
         _ => attempt.pins().current_forms().await?.into_iter().map(|it| it.authored).collect(),
     };
@@ -100,11 +100,11 @@ pub(super) async fn change(attempt: &Attempt<'_>, prepared: &mut Prepared) -> Re
     let asked = write.options.schemas.clone();
     let state_version = directory.state_version();
     let (changes, warnings) = documents.run(move || changes(asked, stored, &served, state_version)).await?;
-    prepared.receipt.warnings.extend(warnings);
-    prepared.receipt.changed_schemas = changes.iter().map(|change| change.id.clone()).collect();
-    let facts = prepared.facts.get_or_insert_with(|| attempt.pins().facts(Origin::Objects));
+    proposal.receipt.warnings.extend(warnings);
+    proposal.receipt.changed_schemas = changes.iter().map(|change| change.id.clone()).collect();
+    let facts = proposal.facts.get_or_insert_with(|| attempt.pins().facts(Origin::Objects));
     facts.schemas = changes;
-    if prepared.mutation.is_none() {
+    if proposal.mutation.is_none() {
         // The log takes them only while the checked version is the newest.
         facts.changed.get_or_insert_with(|| ChangedIds::new(directory.head(at), &[]));
     }
@@ -149,7 +149,11 @@ fn changes(
     }
     let served: Vec<_> = served.iter().map(|index| &**index).collect();
     let set = changes.iter().filter_map(|change| Some((&change.id, change.text.as_ref()?)));
-    let warnings = refuse(set.clone().flat_map(|(id, text)| findings(id, text, None, &served)))?;
+    let found = first(set.clone().flat_map(|(id, text)| findings(id, text, None, &served)));
+    let (errors, warnings): (Vec<_>, _) = found.into_iter().partition(|it| it.severity == Severity::Error);
+    if !errors.is_empty() {
+        return Err(Objection::Schema(errors).into());
+    }
     if state_version < ALL_SCHEMAS_STATE_VERSION && !are_portable(set.map(|(_, text)| &**text), all_bytes) {
         return Err(Conflict::SchemaOff.into());
     }
@@ -173,8 +177,8 @@ fn findings(id: &str, text: &str, old: Option<&Index>, documents: &[&Index]) -> 
     }
 }
 
-/// Returns the warnings if there is no error.
-fn refuse(findings: impl Iterator<Item = Finding>) -> Result<Vec<Finding>, WriteError> {
+/// The first errors, or else the first warnings.
+fn first(findings: impl Iterator<Item = Finding>) -> Vec<Finding> {
     let mut warnings = Vec::new();
     let errors = findings.filter(|finding| {
         if finding.severity == Severity::Warning && warnings.len() < MAX_FINDINGS {
@@ -183,7 +187,7 @@ fn refuse(findings: impl Iterator<Item = Finding>) -> Result<Vec<Finding>, Write
         finding.severity == Severity::Error
     });
     let errors: Vec<_> = errors.take(MAX_FINDINGS).collect();
-    if errors.is_empty() { Ok(warnings) } else { Err(WriteError::Schema(errors)) }
+    if errors.is_empty() { warnings } else { errors }
 }
 
 /// The authored form of the write's document. A check that cannot run refuses the write.

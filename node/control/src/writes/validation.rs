@@ -1,8 +1,6 @@
-//! Validates documents off the async threads. Dry runs have a lane of their own, so a publish never waits for
-//! one. A validation ends when its request does.
+//! Validates documents off the async threads. A validation ends when its request does.
 
 use std::sync::Arc;
-use std::time::Duration;
 
 use bytes::Bytes;
 use meridian_flags::findings::Finding;
@@ -11,16 +9,14 @@ use meridian_flags::formats::{self, Options};
 use meridian_flags::objects::STOP_RECORD;
 use meridian_model::id_list::IdListName;
 use meridian_model::state::Directory;
-use meridian_model::{Document, Format, Name};
+use meridian_model::{Document, Format};
 use meridian_proto::formats::without_byte_order_mark;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
 use super::documents::Documents;
 use super::log::Log;
 use super::size::admit_length;
 use super::targets::{review_targets, reviews_targets};
-use super::turns::Turns;
-use super::{Mode, Write, WriteError};
+use super::{ListChange, LostDocument, Mode, NamedChange, To, Write, WriteError};
 
 /// Publishes up to this size are validated on the request's task, which takes less than a millisecond. Flag sets
 /// are not, because their references can stand for megabytes.
@@ -35,26 +31,14 @@ pub(super) struct Valid {
     pub(super) has_faults: bool,
 }
 
-/// Some cores, which the projects get in turn.
-pub(super) struct Lane {
-    cores: Arc<Semaphore>,
-    /// Only the first of each project waits for a core.
-    projects: Turns<Name>,
-}
-
-impl Lane {
-    pub(super) fn new(cores: usize) -> Self {
-        // The byte budget of bodies bounds the waiting calls.
-        Self { cores: Arc::new(Semaphore::new(cores)), projects: Turns::new(usize::MAX) }
-    }
-
-    pub(super) async fn take(&self, project: &Name, timeout: Duration) -> Option<OwnedSemaphorePermit> {
-        let core = async {
-            let _first = self.projects.take(project, timeout).await?;
-            self.cores.clone().acquire_owned().await.ok()
-        };
-        tokio::time::timeout(timeout, core).await.ok()?
-    }
+/// What a write asks for, after a document has passed the rules of its format.
+pub(super) enum Validated<'a> {
+    Document(Valid),
+    Objects { changes: &'a [NamedChange], format: Option<Format> },
+    Rollback(To),
+    List(&'a IdListName, &'a ListChange),
+    Reconciliation(Option<&'a LostDocument>),
+    Schemas,
 }
 
 pub(super) async fn validate(
@@ -127,19 +111,6 @@ fn seal(format: Format, plain: &Bytes, options: Options<'_>) -> Result<Valid, Wr
 mod tests {
     #![allow(clippy::unwrap_used)]
     use super::*;
-
-    #[tokio::test(start_paused = true)]
-    async fn projects_get_a_lane_in_turn() {
-        let lane = Lane::new(1);
-        let served = parking_lot::Mutex::new(Vec::new());
-        let check = async |project: &'static str| {
-            let _core = lane.take(&project.parse().unwrap(), Duration::from_secs(60)).await.unwrap();
-            served.lock().push(project);
-            tokio::time::sleep(Duration::from_secs(1)).await;
-        };
-        futures::future::join_all(["shop", "shop", "shop", "shop", "blog"].map(&check)).await;
-        assert_eq!(*served.lock(), ["shop", "shop", "blog", "shop", "shop"]);
-    }
 
     #[test]
     fn document_is_sealed_or_refused_whole() {

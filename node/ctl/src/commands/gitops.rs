@@ -100,7 +100,7 @@ pub struct Configs {
 pub struct DriftArgs {
     #[command(flatten)]
     pub configs: Configs,
-    /// Ignore the edits that `apply --keep-pins` leaves as they are
+    /// Ignore the edits that `apply` leaves as they are. Conflicts still count
     #[arg(long)]
     pub keep_pins: bool,
 }

@@ -18,7 +18,11 @@ fn patched(flag: &Value, patch: &Value) -> Value {
     let mut flag = flag.as_object().cloned().unwrap_or_default();
     for (key, patch) in members {
         let value = patched(flag.get(key).unwrap_or(&Value::Null), patch);
-        if value.is_null() { flag.remove(key) } else { flag.insert(key.clone(), value) };
+        if value.is_null() {
+            flag.remove(key)
+        } else {
+            flag.insert(key.clone(), value)
+        };
     }
     flag.into()
 }
@@ -44,7 +48,9 @@ fn check(format: Format, id: &str, base: &Value, cases: &[(Value, Value, Expecte
                 let both = patched(&patched(base, mine), theirs);
                 assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), both, "{case}");
             }
-            (Merged::Conflict(fields), Expected::Conflict(expected)) => assert_eq!(fields, *expected, "{case}"),
+            (Merged::Conflict(fields), Expected::Conflict(expected)) => {
+                assert_eq!(fields, *expected, "{case}")
+            }
             (merged, expected) => panic!("{case}: {merged:?}, and not {expected:?}"),
         }
     }
@@ -182,7 +188,8 @@ fn rules_of_statsig_and_unleash_are_one_field() {
 fn only_the_first_edit_of_a_field_tells_its_old_value() {
     let id: Id = "entry/shop".into();
     let shop = |price: u32| document(Format::Json, &id, &json!({"price": price}));
-    let edit = |old, new| ObjectValue::of(&shop(old), &id).fields_changed_in(&ObjectValue::of(&shop(new), &id));
+    let edit =
+        |old, new| ObjectValue::of(&shop(old), &id).fields_changed_in(&ObjectValue::of(&shop(new), &id));
     for (last, sent, expected) in [
         (7, 3, Merged::Text(r#"{"price":7}"#.to_owned())),
         (7, 5, Merged::Conflict(vec!["price".to_owned()])),
@@ -190,5 +197,22 @@ fn only_the_first_edit_of_a_field_tells_its_old_value() {
     ] {
         let base = Base::of_edits(&id, [&edit(3, 5)[..], &edit(5, last)]);
         assert_eq!(merge(&id, &base, &shop(last), &shop(sent)), expected, "{last}, {sent}");
+    }
+}
+
+#[test]
+fn file_undoes_a_change_only_with_the_value_that_it_replaced() {
+    let plain = |json: &str| formats::index(Format::Json, json.to_owned().into()).unwrap();
+    let then = plain(r#"{"shop": {"price": 10, "limit": 5}, "chat": false, "old": 1}"#);
+    let current = plain(r#"{"shop": {"price": 12, "limit": 5}, "chat": true, "new": 1}"#);
+    for (sent, expected) in [
+        (r#"{"shop": {"price": 12, "limit": 7}, "chat": true, "new": 1}"#, &[][..]),
+        (r#"{"shop": {"price": 11, "limit": 7}, "chat": true, "new": 2}"#, &[]),
+        (r#"{"shop": {"price": 10, "limit": 7}, "chat": true, "new": 1}"#, &["entry/shop"]),
+        (r#"{"shop": {"price": 12, "limit": 5}, "chat": false, "new": 1}"#, &[]),
+        (r#"{"chat": true, "old": 1}"#, &["entry/new", "entry/old"]),
+    ] {
+        let undone = undone(&then, &current, &plain(sent));
+        assert_eq!(undone.iter().map(|id| &**id).collect::<Vec<_>>(), expected, "{sent}");
     }
 }

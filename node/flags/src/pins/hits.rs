@@ -11,6 +11,7 @@ use meridian_model::ids::Version;
 use meridian_model::pin::{Cause, Field, Numbered, Pin, Pinned, Pinning, names};
 
 use super::Step;
+use crate::merge::merged_path;
 use crate::objects::{Id, Index, Object, ObjectValue, REST, SafeValue, changed_ids};
 use crate::rule_model::{Reach, State};
 use crate::rules;
@@ -205,7 +206,12 @@ impl Writer {
         self.origin == Origin::Publish || self.origin.is_source()
     }
 
-    /// Whether the leader puts the pinned state into the document, instead of refusing the write.
+    /// Whether the leader merges the edits into the file.
+    pub(super) fn merges(&self) -> bool {
+        self.origin == Origin::Apply || self.origin == Origin::Publish && self.keeps
+    }
+
+    /// Whether the leader puts any other pinned state into the document, instead of refusing the write.
     pub(super) fn repairs(&self) -> bool {
         self.origin == Origin::Rollback || self.keeps && !self.takes_rollout_back()
     }
@@ -237,9 +243,15 @@ pub(super) fn changes_held(old: &Index, new: &Index, pin: &Pin) -> bool {
     let is_on = |document: &Index| document.get(&pin.id).and_then(|object| object.enabled);
     let [before, after] = [old, new].map(|document| ObjectValue::of(document, &pin.id));
     let is_changed = |Field { path, was }: &Field| {
-        before.hash_at(path) != after.hash_at(path) || after.has(path, *was) && !before.has(path, *was)
+        let field = merged_path(&pin.id, path);
+        before.hash_at(field) != after.hash_at(field) || after.has(path, *was) && !before.has(path, *was)
     };
     pin.has_switch() && is_on(old) != is_on(new) || pin.fields().iter().any(is_changed)
+}
+
+/// For the pin of a disabling.
+pub(super) fn was_on_in_files(pin: &Pin) -> bool {
+    matches!(&pin.pinned, Pinned::Object { was, .. } if !was.is_empty())
 }
 
 /// Whether each held field is as it was before its first edit.
@@ -305,6 +317,6 @@ fn is_as_before(document: &Index, pin: &Pin) -> bool {
 }
 
 /// Whether the entries of plain JSON are in the order that the pinned change has replaced.
-fn has_order(document: &Index, pin: &Pin) -> bool {
+pub(super) fn has_order(document: &Index, pin: &Pin) -> bool {
     &*pin.id == REST && pin.fields().iter().any(|field| document.has_place(field))
 }

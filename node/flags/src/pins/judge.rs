@@ -383,7 +383,7 @@ fn pin_objects(pins: &[Numbered], write: &ObjectsWrite<'_>, ruling: &mut Ruling)
             (Intent::Stop, None) if is_pinned(|_| true) || kept.contains(id) => {}
             (Intent::Off, None) if is_pinned(Pin::is_disabling) => {}
             (Intent::Stop, None) => ruling.new.add_stop(maker, id, None, steps),
-            (Intent::Off, None) => ruling.new.add_disabling(maker, id, steps),
+            (Intent::Off, None) => ruling.new.add_disabling(maker, id, steps, pins),
             (_, None) => {}
         }
     }
@@ -391,7 +391,7 @@ fn pin_objects(pins: &[Numbered], write: &ObjectsWrite<'_>, ruling: &mut Ruling)
         let has_only_switch = || authored.iter().all(|step| differs_only_in_switch(step.old, step.new, id));
         match intent {
             _ if authored.iter().all(|step| !step.old.differs(step.new, id)) => {}
-            Intent::On if has_only_switch() => ruling.new.add_enabling(maker, id, authored),
+            Intent::On if has_only_switch() => ruling.new.add_enabling(maker, id, authored, pins),
             // A switch-off has its pin, and a resume makes the flag as the files have it.
             Intent::Stop | Intent::Off | Intent::Resume if *is_switch || has_only_switch() => {}
             _ => ruling.new.add_fields(maker, Cause::ByHand, id, authored),

@@ -1,11 +1,14 @@
-//! Puts what is pinned into a document, for `--keep-pins`, a mirror and a rollback.
+//! Puts what is pinned into a document, instead of refusing it.
+//!
+//! An author's file is merged with the edits, so that no change of the file is dropped. A mirror and a rollback have no author to
+//! ask, so the pinned fields win there.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use meridian_model::pin::{Cause, Numbered, Pin};
+use meridian_model::pin::{Cause, Numbered, Pin, Pinned};
 
-use super::hits::{changes_held, id_in};
+use super::hits::{changes_held, has_order, id_in, was_on_in_files};
 use super::{Effect, PinHit, Writer};
 use crate::checks::new_faults;
 use crate::edits::{self, Change};
@@ -13,6 +16,7 @@ use crate::findings::Finding;
 use crate::formats::Options;
 use crate::json::Node;
 use crate::json::text::set_field;
+use crate::merge::{Base, Merged, merge};
 use crate::objects::{Id, Index, ObjectValue};
 
 /// How much of an object one round keeps.
@@ -26,25 +30,94 @@ enum Extent {
 /// pin: the switch may give an object that was taken back, and the settled object may have the switch on.
 const ROUNDS: [Extent; 5] = [Extent::Fields, Extent::Fields, Extent::Object, Extent::Object, Extent::Object];
 
-/// Meets the pins that are no stops, in authored documents. A write that repairs gets their state into `next`, instead of being refused.
+/// Meets the pins that are no stops, in authored documents. What the write may keep goes into `next`, instead of refusing it.
 pub(super) fn meet(
     writer: &Writer,
     pins: &[Numbered],
     served: &[Arc<Index>],
     next: &mut Arc<Index>,
 ) -> Vec<PinHit> {
+    if !writer.merges() {
+        return repair(writer, pins, served, next);
+    }
+    let (edits, others): (Vec<_>, Vec<_>) =
+        pins.iter().cloned().partition(|(_, it)| it.cause == Cause::ByHand);
     let documents: Vec<_> = served.iter().map(Arc::as_ref).collect();
-    let mut hits = writer.hits_of_document(pins, &documents, next);
-    if !writer.repairs() {
+    let as_sent = writer.hits_of_document(&others, &documents, next);
+    let mut hits = merge_edits(writer, writer.hits_of_document(&edits, &documents, next), served, next);
+    let conflicts: BTreeSet<_> = refusing(&hits).map(|hit| hit.pin.id.clone()).collect();
+    hits.extend(repair(writer, &others, served, next));
+    // The file still has a value that was taken back, even if a later edit covers that.
+    let taken_back = refusing(&as_sent).filter(|hit| hit.pin.cause == Cause::TakenBack);
+    let taken_back: BTreeSet<_> = taken_back.map(|hit| hit.number).collect();
+    for hit in hits.iter_mut().filter(|hit| hit.effect == Effect::Adopted && taken_back.contains(&hit.number))
+    {
+        hit.effect = if writer.keeps { Effect::Kept } else { Effect::Stops };
+    }
+    // Taking the file's form of such a flag would also switch it on, so the refusal names that.
+    let is_disabled = |hit: &&mut PinHit| hit.effect == Effect::Kept && hit.pin.cause == Cause::Off;
+    for hit in hits.iter_mut().filter(is_disabled).filter(|hit| conflicts.contains(&hit.pin.id)) {
+        hit.effect = Effect::Stops;
+    }
+    hits
+}
+
+fn refusing(hits: &[PinHit]) -> impl Iterator<Item = &PinHit> {
+    hits.iter().filter(|hit| hit.effect == Effect::Stops)
+}
+
+/// Merges the edits that a file lacks into it. Only the pins of a conflict still refuse it.
+fn merge_edits(
+    writer: &Writer,
+    mut hits: Vec<PinHit>,
+    served: &[Arc<Index>],
+    next: &mut Arc<Index>,
+) -> Vec<PinHit> {
+    let (Some(settled), Some(newest)) = (served.first(), served.last()) else { return hits };
+    if newest.format() != next.format() || next.format().is_opaque() {
         return hits;
     }
+    // An edit that is still rolling out may go through the stages again, but not to all regions.
+    let can_merge = |pin: &&Pin| {
+        !pin.holds_all() && !has_order(next, pin) && (writer.is_staged || !changes_held(settled, newest, pin))
+    };
+    let mut by_id = BTreeMap::<Id, Vec<&Pin>>::new();
+    for PinHit { pin, .. } in refusing(&hits) {
+        by_id.entry(pin.id.clone()).or_default().push(pin);
+    }
+    let (mut effects, mut changes) = (BTreeMap::new(), Vec::new());
+    for (id, pins) in by_id.into_iter().filter(|(_, pins)| pins.iter().all(can_merge)) {
+        let mut base = Base::of_edits(&id, pins.iter().map(|pin| pin.fields()));
+        if let Pinned::Object { was, .. } = &pins[0].pinned {
+            base.add_older_forms(was);
+        }
+        match merge(&id, &base, newest, next) {
+            Merged::Sent => drop(effects.insert(id, writer.if_agreed())),
+            Merged::Text(json) => changes.push((id, Change::Put(json.into()))),
+            Merged::Conflict(_) => {}
+        }
+    }
+    if let Some((merged, _warnings)) = edited(next, &changes) {
+        *next = Arc::new(merged);
+        effects.extend(changes.into_iter().map(|(id, _)| (id, Some(Effect::Kept))));
+    }
+    hits.retain_mut(|hit| match effects.get(&hit.pin.id) {
+        Some(effect) if hit.effect == Effect::Stops => effect.inspect(|it| hit.effect = *it).is_some(),
+        _ => true,
+    });
+    hits
+}
+
+/// Gives `next` the state of the pins that the write keeps, whatever it has in their place.
+fn repair(writer: &Writer, pins: &[Numbered], served: &[Arc<Index>], next: &mut Arc<Index>) -> Vec<PinHit> {
+    let documents: Vec<_> = served.iter().map(Arc::as_ref).collect();
+    let mut hits = writer.hits_of_document(pins, &documents, next);
     let mut kept = BTreeMap::new();
     for extent in ROUNDS {
         let round = Round { writer, served, next, extent };
         let Some(document) = round.keep(&hits) else { continue };
         *next = Arc::new(document);
-        let stopping = hits.into_iter().filter(|hit| hit.effect == Effect::Stops);
-        kept.extend(stopping.map(|hit| (hit.number, PinHit { effect: Effect::Kept, ..hit })));
+        kept.extend(refusing(&hits).map(|hit| (hit.number, PinHit { effect: Effect::Kept, ..hit.clone() })));
         hits = writer.hits_of_document(pins, &documents, next);
     }
     // The files have not adopted what the leader has put in.
@@ -74,7 +147,9 @@ impl Round<'_> {
     /// The document with the state of each pin that stops it.
     fn keep(&self, hits: &[PinHit]) -> Option<Index> {
         let mut by_id = BTreeMap::<Id, Vec<&Pin>>::new();
-        for PinHit { pin, .. } in hits.iter().filter(|hit| hit.effect == Effect::Stops) {
+        for PinHit { pin, .. } in
+            refusing(hits).filter(|hit| self.writer.repairs() || self.is_merged(&hit.pin))
+        {
             by_id.entry(id_in(self.next, pin)).or_default().push(pin);
         }
         let changes = by_id.into_iter().filter(|(_, pins)| !pins[0].holds_all());
@@ -84,16 +159,28 @@ impl Round<'_> {
         (self.extent == Extent::Object || !is_broken).then_some(kept)
     }
 
+    /// A switch-off conflicts with nothing.
+    fn is_merged(&self, pin: &Pin) -> bool {
+        self.writer.merges() && pin.cause == Cause::Off
+    }
+
     fn change(&self, id: &Id, pins: &[&Pin]) -> Option<Change> {
         let is_on = self.next.get(id).and_then(|object| object.enabled);
         // A flag that is off already, and still stops the write, cannot give the pinned value in this form.
         let can_switch = is_on == Some(true) || is_on.is_some() && self.extent == Extent::Fields;
+        // The files have had it off, so this one has switched it on.
+        if is_on == Some(true) && pins.iter().all(|pin| self.is_merged(pin) && !was_on_in_files(pin)) {
+            return None;
+        }
         if can_switch && pins.iter().any(|pin| pin.cause == Cause::Off) {
             return Some(if pins.iter().any(|pin| pin.is_in_rules()) {
                 Change::Stop
             } else {
                 Change::Disable
             });
+        } else if pins.iter().all(|pin| self.is_merged(pin)) {
+            // The file has deleted the flag or its switch, which is the author's change.
+            return None;
         }
         let (settled, newest) = (self.served.first()?, self.served.last()?);
         // An edit that is still rolling out may go through the stages again, but not to all regions.

@@ -12,7 +12,9 @@ use meridian_model::id_list::{IdListChange, IdListName};
 use meridian_model::pin::{ALL, Cause, Field, Numbered, Pin, Pinned, StopValue, ValueHash};
 use meridian_model::published::Timeline;
 
+use super::hits::was_on_in_files;
 use crate::formats::stopping;
+use crate::merge::switch_field;
 use crate::objects::{Id, Index, ObjectValue, REST, SafeValue, Type};
 use crate::stops::switched_on;
 
@@ -81,26 +83,38 @@ impl NewPins {
         }
     }
 
-    /// Pins a flag as off, in whichever way its format has for that.
-    pub fn add_disabling(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>]) {
-        if self.has_capacity(id) {
-            let was = self.forms_while_on(id, steps);
-            self.push(maker.pin(id.clone(), Cause::Off, Pinned::Object { was, fields: Vec::new() }));
-        }
-    }
-
-    /// Holds only the switch of an enabled flag, although its rules may have held it off.
-    pub(super) fn add_enabling(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>]) {
+    /// Pins a flag as off, in whichever way its format has for that. The pin has the old forms only if the files have it on.
+    pub fn add_disabling(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>], pins: &[Numbered]) {
         if !self.has_capacity(id) {
             return;
         }
-        let switch = Type::split(id).and_then(|(of_type, _)| of_type.switch());
+        let off = [
+            switch_field(id, false),
+            Some(Field { path: Vec::new(), was: ObjectValue::new(Type::Entry, "false").hash_at(&[]) }),
+        ];
+        let edits = pins.iter().filter(|(_, pin)| pin.id == *id && pin.cause == Cause::ByHand);
+        let was_enabled =
+            edits.flat_map(|(_, pin)| pin.fields()).any(|field| off.iter().flatten().any(|it| it == field));
+        let is_on = |step: &Step<'_>| step.old.get(id).is_some_and(|flag| flag.enabled == Some(true));
+        let was =
+            if !was_enabled && steps.iter().any(is_on) { self.forms_while_on(id, steps) } else { Vec::new() };
+        self.push(maker.pin(id.clone(), Cause::Off, Pinned::Object { was, fields: Vec::new() }));
+    }
+
+    /// Holds only the switch of an enabled flag, although its rules may have held it off.
+    pub(super) fn add_enabling(&mut self, maker: &Maker, id: &Id, steps: &[Step<'_>], pins: &[Numbered]) {
+        if !self.has_capacity(id) {
+            return;
+        }
+        // The files then still have the flag on, so a file that has it off is somebody's new decision.
+        let ends_disabling =
+            pins.iter().any(|(_, pin)| pin.id == *id && pin.is_disabling() && was_on_in_files(pin));
         let fields = steps.iter().map(|step| {
-            let before = self.read(step.old, id);
+            let old = self.read(if ends_disabling { step.new } else { step.old }, id);
             // A boolean of plain JSON is its own switch.
-            let path = switch.map(|switch| vec![switch.member.to_owned()]);
-            let path = path.filter(|path| before.hash_at(path).is_some()).unwrap_or_default();
-            Field { was: before.hash_at(&path), path }
+            let switch =
+                switch_field(id, ends_disabling).filter(|switch| old.hash_at(&switch.path).is_some());
+            switch.unwrap_or_else(|| Field { path: Vec::new(), was: old.hash_at(&[]) })
         });
         let pinned = Pinned::Object { was: Vec::new(), fields: fields.collect() };
         self.push(maker.pin(id.clone(), Cause::ByHand, pinned));

@@ -58,8 +58,9 @@ impl Ruling {
         }
     }
 
-    pub fn is_stopped_by_take_back(&self) -> bool {
-        self.hits.iter().any(|hit| hit.effect == Effect::Stops && hit.pin.cause == Cause::TakenBack)
+    /// Whether the leader has put an edit or a take-back into the document.
+    pub fn keeps_change(&self) -> bool {
+        self.hits.iter().any(|hit| hit.effect == Effect::Kept && hit.pin.stop.is_none())
     }
 
     /// Whether the operator has named all that a take-back took, which is as good as `again`.

@@ -78,7 +78,7 @@ fn effects(writer: &Writer, pins: &[(u64, Arc<Pin>)], served: &Index, next: &Ind
 fn disabling() -> Vec<(u64, Arc<Pin>)> {
     let step = Step { old: &shop(ON, 10, 1), new: &shop(OFF, 10, 1) };
     let mut new = NewPins::default();
-    new.add_disabling(&maker(Origin::Objects, false), &"entry/cart".into(), &[step]);
+    new.add_disabling(&maker(Origin::Objects, false), &"entry/cart".into(), &[step], &[]);
     stored(new)
 }
 

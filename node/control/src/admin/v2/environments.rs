@@ -16,7 +16,7 @@ use meridian_proto::admin_v2::{
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
-use crate::writes::{Conflict, WriteError};
+use crate::writes::{Objection, WriteError};
 
 use super::{mirrors, queue, wire, write};
 use crate::admin::caller::Caller;
@@ -131,7 +131,7 @@ fn must_spare_stops(directory: &Directory, at: &EnvironmentRef, words: &[String]
     let mut stops = directory.listed_pins(at).filter(|pin| pin.stop.is_some());
     match stops.find(|stop| words.is_empty() || words.iter().any(|word| pin::names(word, &stop.id))) {
         Some(stop) => {
-            Err(Conflict::Stopped { at: at.clone(), stop: stop.clone(), by: "Removing its pin" }.into())
+            Err(Objection::Stopped { at: at.clone(), stop: stop.clone(), by: "Removing its pin" }.into())
         }
         None => Ok(()),
     }

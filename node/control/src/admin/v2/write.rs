@@ -17,12 +17,14 @@ use crate::admin::caller::Caller;
 use crate::admin::change::parse_request_id;
 use crate::admin::id_lists::invalid_list;
 use crate::admin::writes::{known_format, submit};
+use crate::status::objections;
 use crate::writes::{
-    Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Options, Pace, Receipt, Route, To, What,
-    WhenBusy, Write,
+    Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Objection, Options, Pace, Receipt, Route, To,
+    What, WhenBusy, Write, WriteError,
 };
 
 pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<WriteResponse, Status> {
+    let lists_only_pins = request.options.as_ref().is_some_and(|options| options.mode() == pb::Mode::Plan);
     let options = options(request.options.unwrap_or_default())?;
     let write = Write {
         at: lookup::environment_name(&request.project, &request.environment)?,
@@ -37,6 +39,13 @@ pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<Writ
     let freshness = (write.options.mode != Mode::Commit).then(|| caller.freshness());
     let source = caller.handle().catalog().view().directory.pinning(&write.at).and_then(|it| it.source);
     let mut receipt = submit(caller, write).await?;
+    let is_listed = |it: &Objection| {
+        matches!(it, Objection::Pinned { .. }) || !lists_only_pins && !it.remedies().is_empty()
+    };
+    let refusing: Vec<_> = receipt.objections.extract_if(.., |objection| !is_listed(objection)).collect();
+    if !refusing.is_empty() {
+        return Err(WriteError::Objections(refusing).into());
+    }
     let entry = receipt.entry.take();
     let mut response = response(receipt);
     if let Some((queued, (number, change))) = response.queued.as_mut().zip(entry) {
@@ -201,7 +210,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         mode: match pb::Mode::try_from(given.mode) {
             Ok(pb::Mode::Unspecified) => Mode::Commit,
             Ok(pb::Mode::DryRun) => Mode::DryRun,
-            Ok(pb::Mode::Plan) => Mode::Plan,
+            Ok(pb::Mode::Plan | pb::Mode::Objections) => Mode::Plan,
             _ => return Err(unknown("mode")),
         },
         accepted: accepted(given.accept)?,
@@ -241,6 +250,7 @@ pub(super) fn accepted(names: Vec<String>) -> Result<Accepted, Status> {
 
 fn response(answer: Receipt) -> WriteResponse {
     let mut response = WriteResponse::default();
+    response.objections = answer.objections.iter().map(objections::message).collect();
     response.changed_schemas.clone_from(&answer.changed_schemas);
     response.set_effect(match answer.effect {
         Effect::Released => pb::Effect::Released,

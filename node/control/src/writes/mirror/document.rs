@@ -19,18 +19,17 @@ use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::queue::ObjectChange;
 use meridian_model::{Document, Format, Refusal, Shown};
 use meridian_proto::formats::without_byte_order_mark;
-use meridian_replication::failpoint::planted;
 
-use super::take_back::prepare_take_back;
-use super::{State, SyncStatus, prepare_everywhere};
-use crate::writes::attempt::{Attempt, Prepared};
+use super::take_back::propose_take_back;
+use super::{State, SyncStatus, propose_everywhere};
 use crate::writes::documents::Documents;
 use crate::writes::log::Log;
 use crate::writes::pins::PinCheck;
-use crate::writes::publish::prepare_publish;
+use crate::writes::proposal::{Attempt, Proposal};
+use crate::writes::publish::propose_publish;
 use crate::writes::schemas;
 use crate::writes::validation::{Valid, id_lists, validate};
-use crate::writes::{NamedChange, Write, WriteError, approvals, queue};
+use crate::writes::{NamedChange, Objection, Write, WriteError, approvals, judge, queue};
 
 /// Longer than a replica of the source lags. A source that stays older was restored, and its kill switches must work.
 const OLDER_PATIENCE: Duration = Duration::from_secs(600);
@@ -73,12 +72,12 @@ pub(super) async fn read_sent(
     Ok(Sent::Invalid(hold, index.await?.map(Arc::new)))
 }
 
-pub(super) async fn prepare_mirrored(
+pub(super) async fn propose_mirrored(
     attempt: &Attempt<'_>,
     mirror: &Mirror,
     sent: &Sent,
     has_space: bool,
-) -> Result<Prepared, WriteError> {
+) -> Result<Proposal, WriteError> {
     let directory = attempt.directory;
     let Write { at, options, .. } = attempt.write;
     let current = directory.find_environment(at)?.head;
@@ -87,7 +86,7 @@ pub(super) async fn prepare_mirrored(
     }
     let index = match sent {
         Sent::Valid(_, index) | Sent::Invalid(_, Some(index)) => index,
-        Sent::Invalid(hold, None) => return Ok(Prepared::nothing(directory, at).held(hold.clone())),
+        Sent::Invalid(hold, None) => return Ok(Proposal::nothing(directory, at).held(hold.clone())),
     };
     let served = attempt.documents.served_indexes(directory).await?;
     let mut switches = switches(index, &served, &attempt.pins().all());
@@ -104,17 +103,16 @@ pub(super) async fn prepare_mirrored(
             && switches.is_empty()
             && matches!(compare(attempt, &valid.document).await, Ok(Compared::Same(_)))
         {
-            return Ok(Prepared::nothing(directory, at));
+            return Ok(Proposal::nothing(directory, at));
         }
         let text = format!(
             "the source gives an older document than before: if it was restored, run `meridian mirror resume {at}`"
         );
         let is_restored = attempt.syncs.lasted(at, State::Older) >= OLDER_PATIENCE;
         let switches = if is_restored { switches } else { Vec::new() };
-        return Ok(prepare_switches(attempt, switches).await?.held(SyncStatus::new(State::Older, text)));
+        return Ok(propose_switches(attempt, switches).await?.held(SyncStatus::new(State::Older, text)));
     }
-    let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages())
-        && !planted("mirror-stages-switches");
+    let is_staged = directory.policy_of(at).is_some_and(|(_, policy)| policy.has_stages());
     let taken = match sent {
         Sent::Invalid(hold, _) => Err(hold.clone()),
         Sent::Valid(..) if !has_space => Err(SyncStatus::new(
@@ -125,37 +123,37 @@ pub(super) async fn prepare_mirrored(
         Sent::Valid(..) if is_staged && !switches.is_empty() => {
             Err(SyncStatus::new(State::Waiting, "switches go first"))
         }
-        Sent::Valid(valid, _) => match prepare_whole(attempt, valid, index, &served).await {
+        Sent::Valid(valid, _) => match propose_whole(attempt, valid, index, &served).await {
             Ok(taken) => taken,
             Err(error) => Err(hold_for(attempt.write, error)?),
         },
     };
-    let mut prepared = match taken {
-        Ok(prepared) => prepared,
-        Err(hold) => prepare_switches(attempt, switches).await?.held(hold),
+    let mut proposal = match taken {
+        Ok(proposal) => proposal,
+        Err(hold) => propose_switches(attempt, switches).await?.held(hold),
     };
-    if prepared.receipt.hold.is_some() {
-        switch_off_under_stops(attempt, index, &mut prepared);
+    if proposal.receipt.hold.is_some() {
+        switch_off_under_stops(attempt, index, &mut proposal);
     }
     let has_stop = directory.pins(at).any(|(_, pin)| pin.stop.is_some());
     attempt.syncs.set_source(at, has_stop.then(|| index.clone()));
-    if let Some(facts) = &mut prepared.facts {
+    if let Some(facts) = &mut proposal.facts {
         facts.order = order;
     }
-    Ok(prepared)
+    Ok(proposal)
 }
 
-async fn prepare_whole(
+async fn propose_whole(
     attempt: &Attempt<'_>,
     valid: &Valid,
     sent: &Index,
     served: &[Arc<Index>],
-) -> Result<Result<Prepared, SyncStatus>, WriteError> {
+) -> Result<Result<Proposal, SyncStatus>, WriteError> {
     let wanted = match compare(attempt, &valid.document).await? {
         Compared::Same(unchanged) => return Ok(Ok(*unchanged)),
         Compared::Differs(wanted) => wanted,
     };
-    if let Some(take_back) = Box::pin(prepare_take_back(attempt, &wanted)).await? {
+    if let Some(take_back) = Box::pin(propose_take_back(attempt, &wanted)).await? {
         return Ok(Ok(take_back));
     }
     let newest = served.last().map(Arc::as_ref);
@@ -164,17 +162,16 @@ async fn prepare_whole(
     match hold.or_else(|| wait_for_turn(attempt)) {
         Some(hold) => Ok(Err(hold)),
         None => {
-            let mut prepared = prepare_publish(attempt, valid).await?;
-            Box::pin(schemas::remove_inherited(attempt, &mut prepared)).await?;
-            approvals::clear(attempt, &mut prepared).await?;
-            Ok(Ok(prepared))
+            let mut proposal = propose_publish(attempt, valid).await?;
+            Box::pin(schemas::remove_inherited(attempt, &mut proposal)).await?;
+            Ok(judge(attempt, &mut proposal).await?.map_or(Ok(proposal), Err))
         }
     }
 }
 
 /// A source's document beside the newest release, once the pins are kept. Layout and order do not count.
 enum Compared {
-    Same(Box<Prepared>),
+    Same(Box<Proposal>),
     /// With the pins kept.
     Differs(Document),
 }
@@ -185,7 +182,8 @@ async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared,
     let at = &attempt.write.at;
     let mut pin_check = PinCheck::new(pins.facts(Origin::Mirror), directory, at);
     pins.check_publish(document, &mut pin_check).await?;
-    pins.refuse_pinned(&pin_check)?;
+    let met = pins.met(&pin_check);
+    judge::refuse(attempt.write, Vec::from_iter(judge::pinned(attempt.write, &met, false)))?;
     let changed = pin_check.facts.changed.as_ref();
     // After a restore, clients may hold lost versions, which only a new version replaces.
     if changed.is_none_or(|changed| changed.total > 0) || directory.find_environment(at)?.is_cut() {
@@ -195,9 +193,9 @@ async fn compare(attempt: &Attempt<'_>, document: &Document) -> Result<Compared,
     if directory.running_rollout(at).is_some() {
         pin_check.ruling.leave_pins();
     }
-    let mut prepared = Prepared::nothing(directory, at);
-    prepared.facts = Some(pins.record(pin_check, &mut prepared.receipt));
-    Ok(Compared::Same(Box::new(prepared)))
+    let mut proposal = Proposal::nothing(directory, at);
+    proposal.facts = Some(pins.record(pin_check, &mut proposal.receipt));
+    Ok(Compared::Same(Box::new(proposal)))
 }
 
 /// Holds under every policy, because a broken source often looks like an empty one.
@@ -250,17 +248,17 @@ fn wait_for_turn(attempt: &Attempt<'_>) -> Option<SyncStatus> {
     Some(SyncStatus::new(State::Waiting, text))
 }
 
-async fn prepare_switches(attempt: &Attempt<'_>, changes: Vec<NamedChange>) -> Result<Prepared, WriteError> {
+async fn propose_switches(attempt: &Attempt<'_>, changes: Vec<NamedChange>) -> Result<Proposal, WriteError> {
     if changes.is_empty() {
-        return Ok(Prepared::nothing(attempt.directory, &attempt.write.at));
+        return Ok(Proposal::nothing(attempt.directory, &attempt.write.at));
     }
     let is_off = changes.iter().all(|named| named.change.switch() != Some(true));
-    prepare_everywhere(attempt, changes, if is_off { "off at the source" } else { "switched at the source" })
+    propose_everywhere(attempt, changes, if is_off { "off at the source" } else { "switched at the source" })
         .await
 }
 
 /// A stop hides the source's switch, so the switch goes into the stop while the document waits.
-fn switch_off_under_stops(attempt: &Attempt<'_>, sent: &Index, prepared: &mut Prepared) {
+fn switch_off_under_stops(attempt: &Attempt<'_>, sent: &Index, proposal: &mut Proposal) {
     let pins = attempt.pins();
     let at = &attempt.write.at;
     let settled = attempt.directory.running_rollout(at).and(Some(Published::Off));
@@ -268,21 +266,29 @@ fn switch_off_under_stops(attempt: &Attempt<'_>, sent: &Index, prepared: &mut Pr
         if published == Published::On && sent.get(&id).is_some_and(|object| object.enabled == Some(false)) {
             let off = Publication { flag: flag_hash(&id), settled, newest: Published::Off };
             // Of two publications of one flag, the later one counts.
-            prepared.facts.get_or_insert_with(|| pins.facts(Origin::Mirror)).publications.push(off);
+            proposal.facts.get_or_insert_with(|| pins.facts(Origin::Mirror)).publications.push(off);
         }
     }
+}
+
+/// The hold for a proposal that has objections.
+pub(super) async fn judge(
+    attempt: &Attempt<'_>,
+    proposal: &mut Proposal,
+) -> Result<Option<SyncStatus>, WriteError> {
+    let objections = judge::objections(attempt, proposal).await?;
+    judge::refuse(attempt.write, objections).err().map(|error| hold_for(attempt.write, error)).transpose()
 }
 
 /// Turns a refusal into a hold. Other errors say nothing about the document.
 fn hold_for(write: &Write, error: WriteError) -> Result<SyncStatus, WriteError> {
     let at = &write.at;
-    Ok(match &error {
-        WriteError::Unaccepted { findings, .. } => {
-            let names: Vec<_> =
-                findings.iter().filter_map(|finding| finding.rule.rsplit('/').next()).collect();
-            held_until_accepted(write, &error.to_string(), &names.join(","))
+    let first = if let WriteError::Objections(objections) = &error { objections.first() } else { None };
+    Ok(match first {
+        Some(unaccepted @ Objection::Unaccepted { .. }) => {
+            held_until_accepted(write, &error.to_string(), &unaccepted.names().join(","))
         }
-        WriteError::Pinned { .. } => SyncStatus::new(
+        Some(Objection::Pinned { .. }) => SyncStatus::new(
             State::Held,
             format_args!("{error}; the source's document is invalid with that: see `meridian pin list {at}`"),
         ),

@@ -7,11 +7,10 @@ use meridian_flags::objects::{Id, changed_ids};
 use meridian_model::Document;
 use meridian_model::facts::Origin;
 use meridian_model::queue::ObjectChange;
-use meridian_replication::failpoint::planted;
 
-use super::{State, SyncStatus, prepare_everywhere};
-use crate::writes::attempt::{Attempt, Prepared};
-use crate::writes::rollback::prepare_rollback;
+use super::{State, SyncStatus, propose_everywhere};
+use crate::writes::proposal::{Attempt, Proposal};
+use crate::writes::rollback::propose_rollback;
 use crate::writes::{Effect, NamedChange, Options, To, What, Write, WriteError};
 
 const REASON: &str = "rolled back at the source";
@@ -24,15 +23,15 @@ struct Carried {
 }
 
 /// `wanted` is the source's document with the pins kept. `None` if it takes no launch back.
-pub(super) async fn prepare_take_back(
+pub(super) async fn propose_take_back(
     attempt: &Attempt<'_>,
     wanted: &Document,
-) -> Result<Option<Prepared>, WriteError> {
+) -> Result<Option<Proposal>, WriteError> {
     let directory = attempt.directory;
     let at = &attempt.write.at;
     let Some(running) = directory.running_rollout(at) else { return Ok(None) };
     let origin = directory.release(at, running.version).and_then(|release| release.provenance.origin);
-    if origin != Some(Origin::Mirror) || planted("mirror-spreads-launch") {
+    if origin != Some(Origin::Mirror) {
         return Ok(None);
     }
     let Carried { taken_back, has_mitigation } = compare(attempt, wanted).await?;
@@ -40,20 +39,20 @@ pub(super) async fn prepare_take_back(
         return Ok(None);
     }
     // An abort would undo the mitigation, so such a rollout goes on without the launch.
-    let prepared = if has_mitigation && !planted("mirror-aborts-retreat") {
+    let proposal = if has_mitigation {
         let restore =
             |id: &Id| NamedChange { name: id.to_string(), change: ObjectChange::AsInVersion(running.from) };
-        let mut prepared =
-            prepare_everywhere(attempt, taken_back.iter().map(restore).collect(), REASON).await?;
+        let mut proposal =
+            propose_everywhere(attempt, taken_back.iter().map(restore).collect(), REASON).await?;
         // A mirror would report these objects as switched off.
-        prepared.receipt.changed.clear();
-        prepared.receipt.consequences.clear();
-        prepared
+        proposal.receipt.changed.clear();
+        proposal.receipt.consequences.clear();
+        proposal
     } else {
-        prepare_abort(attempt).await?
+        propose_abort(attempt).await?
     };
     let text = format!("the source has rolled back a change of version {}", running.version);
-    Ok(Some(prepared.held(SyncStatus::new(State::Waiting, text))))
+    Ok(Some(proposal.held(SyncStatus::new(State::Waiting, text))))
 }
 
 async fn compare(attempt: &Attempt<'_>, wanted: &Document) -> Result<Carried, WriteError> {
@@ -83,13 +82,13 @@ async fn compare(attempt: &Attempt<'_>, wanted: &Document) -> Result<Carried, Wr
 }
 
 /// The abort of a source makes no pin, so the source can launch again.
-async fn prepare_abort(attempt: &Attempt<'_>) -> Result<Prepared, WriteError> {
+async fn propose_abort(attempt: &Attempt<'_>) -> Result<Proposal, WriteError> {
     let Write { at, id, options, .. } = attempt.write;
     let Options { source, mirror, .. } = *options;
     let options = Options { source, mirror, reason: REASON.to_owned(), ..Options::default() };
     let write = Write { at: at.clone(), id: *id, what: What::Rollback(To::Abort(None)), options };
-    let mut prepared = prepare_rollback(&Attempt { write: &write, ..*attempt }, To::Abort(None)).await?;
+    let mut proposal = propose_rollback(&Attempt { write: &write, ..*attempt }, To::Abort(None)).await?;
     // After a release with a hold, each mirror sends its document again at once.
-    prepared.receipt.effect = Effect::Released;
-    Ok(prepared)
+    proposal.receipt.effect = Effect::Released;
+    Ok(proposal)
 }

@@ -9,7 +9,7 @@ use meridian_model::facts::Facts;
 use meridian_model::queue::ObjectChange;
 use meridian_replication::platform::offload;
 
-use crate::writes::attempt::Attempt;
+use crate::writes::proposal::Attempt;
 use crate::writes::{NamedChange, WriteError};
 
 /// A name that fits no flag stays as it is, so that the write is refused for it.

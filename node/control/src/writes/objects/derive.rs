@@ -19,9 +19,9 @@ use super::needed_values;
 use super::resumes::Resumes;
 use super::stops::StopRules;
 use crate::restored;
-use crate::writes::attempt::Attempt;
-use crate::writes::draft::{Draft, Edited};
+use crate::writes::draft::{Derived, Draft, Edited};
 use crate::writes::faults::refuse_unreadable_values;
+use crate::writes::proposal::Attempt;
 use crate::writes::request::old_versions;
 use crate::writes::targets::Keys;
 use crate::writes::validation::id_lists;
@@ -40,20 +40,6 @@ pub(in crate::writes) struct Bases<'a> {
     pub(super) compared: Option<Version>,
     /// For a reconciliation, the document that clients have kept.
     pub(super) lost: Option<&'a Arc<Index>>,
-}
-
-pub(in crate::writes) struct Derived {
-    pub(in crate::writes) draft: Draft,
-    pub(in crate::writes) changes: Vec<ObjectChange>,
-    /// The id of each of the `changes`.
-    pub(in crate::writes) ids: Vec<Id>,
-    /// The flags whose stops end, if they have any.
-    pub(super) ending: BTreeSet<Id>,
-    /// The resumed flags that stay stopped in the settled document.
-    pub(super) waiting: Vec<Id>,
-    /// The resumed flags that no write has changed since their stop.
-    pub(super) uncorrected: Vec<Id>,
-    pub(super) publications: Vec<Publication>,
 }
 
 pub(super) async fn derive(

@@ -9,9 +9,9 @@ use meridian_flags::stops::Stop;
 use meridian_model::{Role, Shown, Version};
 
 use super::stops::may_name_any_value;
-use crate::writes::attempt::Attempt;
-use crate::writes::error::{as_argument, stop_command};
-use crate::writes::flag_rollback::{LastChange, undoable_change};
+use crate::writes::last_change::{LastChange, undoable_change};
+use crate::writes::proposal::Attempt;
+use crate::writes::wording::{as_argument, stop_command};
 use crate::writes::{Author, approvals};
 
 /// A refusal waits no longer for the history.

@@ -6,22 +6,34 @@ use std::sync::Arc;
 use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::{Index, edit_between};
 use meridian_flags::pins::{Named, NewPins, ObjectsWrite, Step, Write, judge};
+use meridian_model::Mutation;
 use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin, TakenStep};
 use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange};
 use meridian_replication::platform::offload;
 
 use super::stops::{describe_stops, must_be_pinned};
-use super::{Derived, counterparts, resumes};
-use crate::writes::attempt::Attempt;
+use super::{counterparts, resumes};
+use crate::writes::draft::Derived;
 use crate::writes::draft::Draft;
-use crate::writes::pins::PinCheck;
+use crate::writes::pins::{MetPins, PinCheck};
+use crate::writes::proposal::{Attempt, Proposal};
 use crate::writes::{Receipt, WriteError, queue};
 
-pub(super) async fn object_facts(
+pub(super) async fn with_facts(
+    attempt: &Attempt<'_>,
+    derived: Derived,
+    mutation: Option<Mutation>,
+    mut receipt: Receipt,
+) -> Result<Proposal, WriteError> {
+    let (facts, pins) = object_facts(attempt, &derived, &mut receipt).await?;
+    Ok(Proposal { pins, derived: Some(Box::new(derived)), ..Proposal::new(mutation, Some(facts), receipt) })
+}
+
+async fn object_facts(
     attempt: &Attempt<'_>,
     derived: &Derived,
     receipt: &mut Receipt,
-) -> Result<Facts, WriteError> {
+) -> Result<(Facts, MetPins), WriteError> {
     let pins = attempt.pins();
     let Derived { draft, ids, changes, .. } = derived;
     let origin = if attempt.queued.is_empty() { Origin::Objects } else { Origin::Queue };
@@ -97,8 +109,7 @@ pub(super) async fn object_facts(
     }
     must_be_pinned(attempt, derived, &ruling.new.left_out)?;
     let pin_check = PinCheck { ruling, ..PinCheck::unguarded(facts) };
-    pins.refuse_pinned(&pin_check)?;
-    pins.refuse_guarded(&pin_check)?;
+    let met = pins.met(&pin_check);
     let mut facts = pins.record(pin_check, receipt);
     counterparts::hand_over(attempt, &draft.newest.new, &mut facts);
     let waiting =
@@ -113,7 +124,7 @@ pub(super) async fn object_facts(
     if attempt.write.only_rolls_back() && attempt.write.options.mirror.is_none() {
         facts.origin = Origin::Rollback;
     }
-    Ok(facts)
+    Ok((facts, met))
 }
 
 /// Describes the stops and resumes anew, because only the facts tell them from other edits.

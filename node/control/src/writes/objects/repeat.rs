@@ -6,10 +6,11 @@ use meridian_flags::formats;
 use meridian_flags::objects::resolve;
 use meridian_model::{Release, Version};
 
+use super::describe;
 use super::stops::describe_stops;
-use super::{Derived, describe};
-use crate::writes::attempt::Attempt;
+use crate::writes::draft::Derived;
 use crate::writes::draft::{Draft, Edited};
+use crate::writes::proposal::Attempt;
 use crate::writes::{Effect, NamedChange, Receipt, WriteError, pins, schedule};
 
 /// `version` is the newest one that the first attempt has made.

@@ -1,8 +1,7 @@
 //! Plans the end of stops, and tells the operator what each flag then serves (ADR 0039).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
-use std::time::Duration;
 
 use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
@@ -10,20 +9,17 @@ use meridian_flags::objects::{Id, Index, SafeValue, has_other_form, resolve};
 use meridian_flags::pins::{Forms, held, stop_of};
 use meridian_flags::stops::is_inverted;
 use meridian_model::Shown;
-use meridian_model::pin::{Cause, Numbered, Pin};
-use meridian_model::queue::{Intent, ObjectChange, QueuedChange};
+use meridian_model::pin::{Numbered, Pin};
+use meridian_model::queue::{Intent, ObjectChange};
 
-use super::Derived;
 use super::stops::MAX_WARNINGS;
-use crate::writes::attempt::Attempt;
-use crate::writes::error::{Correction, as_argument};
-use crate::writes::{Author, Conflict, MirrorState, Mode, NamedChange, Write, WriteError};
+use crate::writes::draft::Derived;
+use crate::writes::proposal::Attempt;
+use crate::writes::wording::as_argument;
+use crate::writes::{NamedChange, WriteError};
 
 /// Each one holds an index in memory.
 const MAX_EARLIER_DOCUMENTS: usize = 4;
-
-/// An older sync says nothing about the source. `flag resume` waits this long for a new one.
-const MAX_SYNC_AGE: Duration = Duration::from_secs(30);
 
 /// The stops that a write resumes.
 #[derive(Default)]
@@ -92,105 +88,6 @@ impl Resumes {
     }
 }
 
-/// Refuses to switch a stopped flag on, because users would not get it. A mirror only follows its source.
-pub(super) fn refuse_enabling(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), Conflict> {
-    let Write { at, options, .. } = attempt.write;
-    let pins = attempt.pins().all();
-    let enabled =
-        derived.ids.iter().zip(&derived.changes).filter(|(_, change)| change.intent() == Intent::On);
-    match enabled.filter_map(|(id, _)| stop_of(&pins, id)).find(|stop| stop.ends_with.is_none()) {
-        Some(stop) if options.mirror.is_none() => {
-            Err(Conflict::Stopped { at: at.clone(), stop: stop.clone(), by: "Enabling the flag" })
-        }
-        _ => Ok(()),
-    }
-}
-
-/// Refuses a resume that would overtake the flag's queued correction, because users would get the older rules.
-pub(super) fn refuse_ahead_of_queue(
-    attempt: &Attempt<'_>,
-    derived: &Derived,
-    joins_queue: bool,
-) -> Result<(), Conflict> {
-    let Write { at, options, .. } = attempt.write;
-    let is_operator = matches!(attempt.sender.author, Author::Operator(_));
-    if options.again || !is_operator {
-        return Ok(());
-    }
-    let pins = attempt.pins().all();
-    for (id, change) in derived.ids.iter().zip(&derived.changes) {
-        if change.intent() == Intent::Resume
-            && stop_of(&pins, id).is_some()
-            && !is_off(derived, id)
-            && queued_corrections(attempt, derived, id).iter().any(|it| !joins_queue || it.is_paused)
-        {
-            return Err(Conflict::AheadOfQueue { at: at.clone(), id: id.clone() });
-        }
-    }
-    Ok(())
-}
-
-/// The queued changes of a flag, of the entry around it and of the segments that it uses, unless they only switch on.
-fn queued_corrections<'a>(attempt: &Attempt<'a>, derived: &Derived, id: &Id) -> Vec<&'a QueuedChange> {
-    let queue = || attempt.directory.queue(&attempt.write.at).map(|(_, change)| &**change);
-    if queue().next().is_none() {
-        return Vec::new();
-    }
-    let document = &derived.draft.newest.new;
-    let used = document.indirectly_from(&[&**id], |reference| reference.connection.follows());
-    let mut ids: BTreeSet<_> = used.iter().map(|reference| reference.to.clone()).collect();
-    ids.insert(id.clone());
-    ids.extend(document.owner(id));
-    let corrects = |change: &&QueuedChange| {
-        let mut objects = change.objects.iter().filter(|object| ids.contains(&object.id));
-        objects.any(|object| !matches!(object.change, ObjectChange::Resume | ObjectChange::Switch(true)))
-    };
-    queue().filter(corrects).collect()
-}
-
-/// Refuses a resume that may overtake the flag's correction at a mirror's source, because users would get the older rules.
-pub(super) fn refuse_ahead_of_mirror(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), Conflict> {
-    let Write { at, options, .. } = attempt.write;
-    if options.again || !attempt.directory.follows_mirror(at) {
-        return Ok(());
-    }
-    let pins = attempt.pins().all();
-    for (id, change) in derived.ids.iter().zip(&derived.changes) {
-        if change.intent() == Intent::Resume
-            && stop_of(&pins, id).is_some()
-            && !is_off(derived, id)
-            && let Some(correction) = missing_correction(attempt, derived, id)
-        {
-            return Err(Conflict::AheadOfMirror { at: at.clone(), id: id.clone(), correction });
-        }
-    }
-    Ok(())
-}
-
-fn missing_correction(attempt: &Attempt<'_>, derived: &Derived, id: &Id) -> Option<Correction> {
-    let Attempt { directory, syncs, write, .. } = attempt;
-    let at = &write.at;
-    let is_uncorrected = derived.uncorrected.contains(id);
-    let source = syncs.source(at);
-    let last = syncs.last(at);
-    let is_current = last.as_ref().is_some_and(|(last, _)| last.state == MirrorState::Current);
-    if source.as_ref().is_some_and(|source| has_other_form(&derived.draft.newest.new, source, id)) {
-        let is_pinned = directory.pins(at).any(|(_, pin)| pin.id == *id && pin.cause != Cause::Off);
-        return match directory.running_rollout(at) {
-            // The mirror does not replace what an operator has corrected here.
-            _ if is_current || is_pinned => is_uncorrected.then_some(Correction::BehindPin),
-            Some(_) => Some(Correction::BehindRollout),
-            None => Some(Correction::Held),
-        };
-    }
-    let knows_source = last.is_some_and(|(last, age)| {
-        let is_judged = source.is_some() && matches!(last.state, MirrorState::Waiting | MirrorState::Held);
-        age < MAX_SYNC_AGE && (is_current || is_judged)
-    });
-    // A follower answers dry runs too, and gets no reports.
-    (is_uncorrected && !knows_source && write.options.mode == Mode::Commit).then_some(Correction::Unknown)
-}
-
 /// Warns where a resume serves something other than the operator may expect.
 pub(super) fn warnings(attempt: &Attempt<'_>, derived: &Derived) -> Vec<Finding> {
     let pins = attempt.pins().all();
@@ -207,7 +104,7 @@ pub(super) fn warnings(attempt: &Attempt<'_>, derived: &Derived) -> Vec<Finding>
 }
 
 fn not_stopped(attempt: &Attempt<'_>, derived: &Derived, id: &Id) -> Finding {
-    let way = if is_off(derived, id) { format!("; {}", enable_hint(attempt, id)) } else { String::new() };
+    let way = if derived.is_off(id) { format!("; {}", enable_hint(attempt, id)) } else { String::new() };
     Finding::warning(rule::STOP_NONE, format!("it is not stopped, so a resume changes nothing{way}"))
 }
 
@@ -219,7 +116,7 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
     if !is_known {
         let state = match derived.draft.newest.new.get(id) {
             None => "deleted",
-            Some(_) if is_off(derived, id) => "off",
+            Some(_) if derived.is_off(id) => "off",
             Some(_) => "on",
         };
         let text = format!(
@@ -227,7 +124,7 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
              versions below 6 do not record that"
         );
         warnings.push(Finding::warning(rule::STOP_GUESSED, text));
-    } else if is_off(derived, id) && !is_inverted(&derived.draft.newest.new, id) {
+    } else if derived.is_off(id) && !is_inverted(&derived.draft.newest.new, id) {
         // A flag that is published in the form of a stop may give any value.
         let state = match SafeValue::of(&derived.draft.newest.new, id).filter(|value| value.json != "false") {
             Some(value) => format!("all users still get {}", Shown(&value.json)),
@@ -240,7 +137,7 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
         };
         warnings.push(Finding::warning(rule::STOP_STILL_OFF, text));
     }
-    if derived.uncorrected.contains(id) && !is_off(derived, id) && attempt.directory.mirror(at).is_some() {
+    if derived.uncorrected.contains(id) && !derived.is_off(id) && attempt.directory.mirror(at).is_some() {
         let text =
             "users get the rules that were stopped, because the newest version has no change of this flag";
         warnings.push(Finding::warning(rule::STOP_SAME_RULES, text.to_owned()));
@@ -256,10 +153,6 @@ fn of_resume(attempt: &Attempt<'_>, derived: &Derived, pin: &Pin) -> Vec<Finding
         warnings.push(Finding::warning(rule::STOP_WAITS, text));
     }
     warnings
-}
-
-fn is_off(derived: &Derived, id: &str) -> bool {
-    derived.draft.newest.new.get(id).is_some_and(|object| object.enabled == Some(false))
 }
 
 fn enable_hint(attempt: &Attempt<'_>, id: &str) -> String {

@@ -15,12 +15,15 @@ use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange};
 use meridian_model::{EnvironmentRef, Shown};
 
-use super::Derived;
-use crate::writes::attempt::Attempt;
+use crate::writes::draft::Derived;
 use crate::writes::draft::{Draft, Edited};
-use crate::writes::error::as_argument;
+use crate::writes::objection::WayToApproval;
+use crate::writes::proposal::Attempt;
 use crate::writes::route::{Stages, route};
-use crate::writes::{Author, Conflict, Kind, NamedChange, Options, Receipt, Route, WriteError, approvals};
+use crate::writes::wording::as_argument;
+use crate::writes::{
+    Author, Conflict, Kind, NamedChange, Objection, Options, Receipt, Route, WriteError, approvals,
+};
 
 /// Further flags get no warning of their own, so that the receipt stays small.
 pub(super) const MAX_WARNINGS: usize = 100;
@@ -76,7 +79,11 @@ impl StopRules {
             let stop = match choose(id, named, documents, pins)? {
                 Choice::Known(stop) => stop,
                 Choice::Named(_) if self.needs_approval => {
-                    return Err(Conflict::NeedsApproval { at: self.at.clone(), kind: Kind::Stop }.into());
+                    return Err(Objection::NeedsApproval {
+                        at: self.at.clone(),
+                        way: WayToApproval::KnownValue,
+                    }
+                    .into());
                 }
                 Choice::Named(stop) => {
                     if let Some(Author::Operator(operator)) = &self.limited {
@@ -160,10 +167,10 @@ pub(super) fn may_name_any_value(attempt: &Attempt<'_>) -> bool {
 /// For a write that would be staged or queued, because it does more than stop flags.
 pub(super) fn refuse_delay(attempt: &Attempt<'_>, changes: &[NamedChange]) -> Result<(), Conflict> {
     match changes.iter().find(|named| is_stop(&named.change)) {
-        Some(stop) if attempt.write.options.mirror.is_none() => {
+        Some(stop) => {
             Err(Conflict::StopAmongChanges { at: attempt.write.at.clone(), name: stop.name.clone() })
         }
-        _ => Ok(()),
+        None => Ok(()),
     }
 }
 
@@ -177,7 +184,7 @@ pub(super) fn must_be_pinned(
     let pins = attempt.pins().all();
     let mut stops = derived.ids.iter().zip(&derived.changes).filter(|(_, change)| is_stop(change));
     let is_unpinned = stops.any(|(id, _)| left_out.contains(id) && stop_of(&pins, id).is_none());
-    if is_unpinned && attempt.write.options.mirror.is_none() {
+    if is_unpinned {
         return Err(Conflict::TooManyStops(attempt.write.at.clone()));
     }
     Ok(())

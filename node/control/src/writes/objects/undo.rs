@@ -7,8 +7,8 @@ use meridian_model::Shown;
 use meridian_model::queue::ObjectChange;
 use meridian_model::rollout::Rollout;
 
-use super::Derived;
-use crate::writes::attempt::Attempt;
+use crate::writes::draft::Derived;
+use crate::writes::proposal::Attempt;
 use crate::writes::request::old_versions;
 use crate::writes::{Conflict, NamedChange, WriteError};
 

@@ -11,8 +11,8 @@ use meridian_model::state::Directory;
 use meridian_model::{Digest, EnvironmentRef, Format, Shown};
 
 use super::MAX_RECORDED_WARNINGS;
-use crate::writes::Receipt;
-use crate::writes::error::{as_argument, describe_pin, stop_command};
+use crate::writes::wording::{as_argument, describe_pin, stop_command};
+use crate::writes::{self, Receipt};
 
 /// Further pins are only counted, so that the receipt stays small.
 pub(super) const MAX: usize = 100;
@@ -47,6 +47,16 @@ pub(super) fn of_hits(
             (Effect::Stops | Effect::Adopted, _) => return None,
             // The description of the write shows that it changes an edited flag.
             _ if pin.cause == Cause::ByHand => return None,
+            // The `--over` of a file is often meant for another change of that flag.
+            (Effect::Overridden, None)
+                if pin.cause == Cause::Off && matches!(origin, Origin::Publish | Origin::Apply) =>
+            {
+                let way = way_back(directory, at, pin, may_be_staged);
+                (
+                    rule::PIN_ENDED,
+                    format!("this undoes a pinned change, and may switch the flag on: {pin}{way}"),
+                )
+            }
             (Effect::Overridden, _) if pin.principal == principal => return None,
             (Effect::Undone, Some(_)) if matches!(origin, Origin::Abort | Origin::Revert) => (
                 rule::STOP_ENDED,
@@ -199,4 +209,29 @@ pub(in crate::writes) fn warn_as_recorded(receipt: &mut Receipt) {
 /// Whether a warning tells of a pin that the write undoes. The release records those.
 pub(super) fn is_of_ended(warning: &Finding) -> bool {
     [rule::PIN_ENDED, rule::STOP_ENDED].contains(&warning.rule)
+}
+
+/// Tells an operator that a write pauses the mirror, or that it leaves objects off.
+pub(super) fn of_mirror(at: &EnvironmentRef, off: &[Id], pauses: bool) -> impl Iterator<Item = Finding> {
+    let pause = pauses.then(|| pause_warning(at));
+    pause.into_iter().chain(off.iter().map(|id| {
+        Finding::warning(rule::PIN_KEPT, "it stays off, because the mirror's source has it off".to_owned())
+            .at(Shown(id))
+    }))
+}
+
+/// Tells a retry that its first attempt has paused the mirror. Such a pause has the time of the release.
+pub(in crate::writes) fn warn_of_pause(directory: &Directory, at: &EnvironmentRef, receipt: &mut Receipt) {
+    let Some(pause) = directory.mirror(at).and_then(|mirror| mirror.pause.as_ref()) else { return };
+    let has_paused = receipt.effect != writes::Effect::Unchanged
+        && receipt.release.as_ref().is_some_and(|release| release.time_ms == pause.time_ms);
+    let warning = pause_warning(at);
+    if has_paused && !receipt.warnings.contains(&warning) {
+        receipt.warnings.push(warning);
+    }
+}
+
+fn pause_warning(at: &EnvironmentRef) -> Finding {
+    let text = format!("the mirror pauses until `meridian mirror resume {at}`, which undoes what has no pin");
+    Finding::warning(rule::PIN_FULL, text)
 }

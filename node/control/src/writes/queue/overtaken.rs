@@ -9,20 +9,19 @@ use meridian_model::ids::Digest;
 use meridian_model::queue::QueuedChange;
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Mutation, Shown};
-use meridian_replication::failpoint::planted;
 use meridian_replication::platform::offload;
 
-use crate::writes::attempt::{Attempt, Prepared};
+use crate::writes::proposal::{Attempt, Proposal};
 use crate::writes::{Kind, WriteError};
 
 /// Adds the drops to a write that makes a document. The leader's task finds those of any other write a moment later.
 pub(in crate::writes) async fn drop_with(
     attempt: &Attempt<'_>,
-    prepared: &mut Prepared,
+    proposal: &mut Proposal,
 ) -> Result<(), WriteError> {
     let at = &attempt.write.at;
-    let Prepared { mutation: Some(Mutation::Publish { document, .. }), facts: Some(facts), receipt } =
-        prepared
+    let Proposal { mutation: Some(Mutation::Publish { document, .. }), facts: Some(facts), receipt, .. } =
+        proposal
     else {
         return Ok(());
     };
@@ -43,7 +42,7 @@ pub(in crate::writes) async fn drop_with(
 }
 
 /// A change that waits only for a rollout is judged at its release, because an abort may bring its flag back.
-pub(super) fn watched<'a>(
+pub(in crate::writes) fn watched<'a>(
     directory: &'a Directory,
     at: &EnvironmentRef,
 ) -> impl Iterator<Item = (u64, &'a Arc<QueuedChange>)> + use<'a> {
@@ -51,7 +50,7 @@ pub(super) fn watched<'a>(
 }
 
 /// Each watched change with its first object that differs in this document.
-pub(super) async fn in_document(
+pub(in crate::writes) async fn in_document(
     directory: &Directory,
     at: &EnvironmentRef,
     index: Arc<Index>,
@@ -67,10 +66,7 @@ pub(super) async fn in_document(
 }
 
 /// Blocks.
-pub(super) fn changed_object(change: &QueuedChange, index: &Index) -> Option<Id> {
-    if planted("plans-outlast-edits") {
-        return None;
-    }
+pub(in crate::writes) fn changed_object(change: &QueuedChange, index: &Index) -> Option<Id> {
     change
         .objects
         .iter()

@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use meridian_client::Accept;
+use meridian_client::proto::admin_v2::{Objection, Remedy};
 use meridian_client::proto::reason;
 
 use super::apply::Applier;
@@ -17,9 +18,9 @@ use super::token::Right;
 use super::undone::{Cause, Problem};
 use super::work::Work;
 use super::writes;
-use crate::commands::write::ask_a_colleague;
 use crate::error::{CommandError, Kind};
 use crate::names::EnvironmentName;
+use crate::remedies::{self, Command};
 use crate::text::shell_word;
 
 /// For one error. A take-back may pin 500 objects.
@@ -66,7 +67,7 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
     if run.token.is_policy_only {
         let of_lists = work.lists.iter().flat_map(|list| &list.pins);
         let pins = work.release.iter().flat_map(|release| &release.undoes.pins).chain(of_lists);
-        let hint = ask_a_colleague(&name, pins.map(|pin| &*pin.id));
+        let hint = ways_past(&name, &pins.collect::<Vec<_>>(), Remedy::RemovePins);
         problems = problems.into_iter().map(|problem| without_overrides(problem, &hint)).collect();
     }
     if work.has_changes() {
@@ -80,9 +81,8 @@ pub(super) async fn problems(applier: &Applier<'_>, work: &mut Work) -> Result<V
     Ok(problems)
 }
 
-fn without_overrides(Problem { cause, error }: Problem, ask: &str) -> Problem {
+fn without_overrides(Problem { cause, error }: Problem, hint: &str) -> Problem {
     let is_pin = matches!(cause, Cause::Pinned | Cause::TakenBack);
-    let hint = format!("change the file, or add `--keep-pins` to publish only the rest; {ask}");
     let error = if is_pin { error.hint(hint) } else { error };
     Problem { cause, error }
 }
@@ -218,20 +218,28 @@ fn pinned(name: &str, undone: Vec<&Stop>) -> Option<Problem> {
     if undone.is_empty() {
         return None;
     }
-    let ids: BTreeSet<_> = undone.iter().map(|it| &*it.id).collect();
-    let flags = ids.into_iter().take(MAX_NAMED).map(|id| format!("--over {}", shell_word(id)));
     let hint = match undone.iter().find(|it| it.is_kill_switch) {
         Some(stop) => format!(
             "keep the flag's format and type, or end the kill switch with `meridian flag resume {name} {}`",
             shell_word(&stop.id)
         ),
-        None => format!(
-            "copy the change from `meridian get {name}` into the file, keep it with `--keep-pins`, or undo it with `{}`",
-            flags.collect::<Vec<_>>().join(" ")
-        ),
+        None => ways_past(name, &undone, Remedy::Over),
     };
     let message = format!("a file for {name} would undo a change: {}", texts(&undone));
     Some(problem(Cause::Pinned, Kind::VersionConflict, reason::OBJECT_CONFLICT, message, &hint))
+}
+
+/// A saved plan has its pins, and not the objection that the leader has made of them.
+fn ways_past(name: &str, pins: &[&Stop], last: Remedy) -> String {
+    let ids: BTreeSet<_> = pins.iter().map(|pin| pin.id.clone()).collect();
+    // The edits of a document are merged without an option.
+    let can_keep = pins.iter().all(|pin| pin.taken_back || pin.id.starts_with("list/"));
+    let mut objection = Objection::default();
+    let remedies = [Remedy::Correct].into_iter().chain(can_keep.then_some(Remedy::KeepPins)).chain([last]);
+    objection.remedies = remedies.map(i32::from).collect();
+    objection.names = ids.into_iter().take(MAX_NAMED).collect();
+    objection.switches_on = pins.iter().any(|pin| pin.is_off);
+    remedies::hint(&objection, Command::Apply, name)
 }
 
 fn texts(undone: &[&Stop]) -> String {

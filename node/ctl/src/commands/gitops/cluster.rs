@@ -158,7 +158,7 @@ impl ClusterState {
         !self.has_source(name) || self.has_pins(name)
     }
 
-    pub(super) async fn pins(&self, client: &Client, name: &str) -> Result<Vec<admin_v2::Pin>, CommandError> {
+    pub(super) async fn pins(&self, client: &Client, name: &str) -> Result<Vec<admin_v2::Pin>, Error> {
         let Some(found) = self.pinning.get(name).filter(|it| it.pin_count > 0) else { return Ok(Vec::new()) };
         let mut request = ListEnvironmentsRequest::default();
         request.project.clone_from(&found.project);

@@ -173,15 +173,19 @@ impl Drifted {
                 Err(error) => return Err(error.into()),
             }
         }
-        let kept = std::mem::take(&mut dry_run.kept);
-        let differs_by_stops = !kept.is_empty() && dry_run.changes_nothing();
+        if overrides.keep_pins {
+            dry_run.kept.retain(|pin| pin.is_kill_switch);
+        }
+        let differs_by_stops =
+            !dry_run.kept.is_empty() && !dry_run.keeps_edits() && dry_run.changes_nothing();
         if dry_run.changes_nothing()
+            && dry_run.stops.is_empty()
             && dry_run.agrees_with_stops()
             && (differs_by_stops || overrides.keep_pins)
         {
             return Ok(None);
         }
-        dry_run.stops.extend(kept);
+        dry_run.stops.append(&mut dry_run.kept);
         let undoes = Undoes::of(state, &candidate, &dry_run);
         let mut drifted = Self { undoes, ..Self::new(at, &digest, *format, history) };
         if differs_by_stops && drifted.published == Published::Never {

@@ -1,7 +1,7 @@
 //! Compares the ID lists of a directory with the cluster. Lists without a file are left alone.
 
 use meridian_client::proto::admin::{IdList, ListIdListsRequest};
-use meridian_client::proto::admin_v2::{Effect, Mode};
+use meridian_client::proto::admin_v2::{Effect, Mode, PinEffect};
 use meridian_client::{Client, Error};
 use serde::{Deserialize, Serialize};
 
@@ -108,7 +108,7 @@ impl PlannedList {
         options.set_mode(Mode::Plan);
         options.keep_pins = overrides.keep_pins;
         let response = client.write(self.difference.request(options)?).await.map_err(writes::failed)?;
-        self.pins = Stop::all_of(&response);
+        self.pins = Stop::all_of(&response, PinEffect::Stops);
         Ok(Some(response.effect()))
     }
 }

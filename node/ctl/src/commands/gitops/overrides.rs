@@ -17,7 +17,7 @@ pub struct OverrideArgs {
     /// Overwrite rollbacks and manual changes in these flags and lists, e.g. checkout,list/blocked
     #[arg(long, value_name = "OBJECTS")]
     pub over: Vec<String>,
-    /// Leave what was changed outside the files as it is, and publish the rest
+    /// Also leave what was rolled back, and the ids that were changed by hand, and publish the rest
     #[arg(long)]
     pub keep_pins: bool,
 }
@@ -69,6 +69,10 @@ impl Overrides {
 
     pub(super) fn accepts_removal(&self) -> bool {
         self.has(Accept::Removed) || self.has(Accept::Removal)
+    }
+
+    pub(super) fn has_over(&self) -> bool {
+        !self.over.is_empty()
     }
 
     /// Whether `--over` has this id or its name.

@@ -19,6 +19,8 @@ pub(super) struct Stop {
     /// The file cannot hold this kill switch, so only a resume gets past it.
     #[serde(skip)]
     pub(super) is_kill_switch: bool,
+    #[serde(skip)]
+    pub(super) is_off: bool,
     pub(super) version: u64,
     pub(super) by: String,
     pub(super) reason: String,
@@ -45,20 +47,10 @@ pub(super) fn undone_ids<'a>(
 }
 
 impl Stop {
-    /// The pins that stop a dry run.
-    pub(super) fn all_of(response: &WriteResponse) -> Vec<Self> {
-        let stopping = response.pins.iter().filter(|met| met.effect() == PinEffect::Stops);
-        stopping.filter_map(|met| met.pin.clone()).map(Self::from).collect()
-    }
-
-    /// The stops that a dry run keeps.
-    pub(super) fn kept_by(response: &WriteResponse) -> Vec<Self> {
-        let kept = response
-            .pins
-            .iter()
-            .filter(|met| met.effect() == PinEffect::Kept)
-            .filter_map(|met| met.pin.clone());
-        kept.filter(|pin| !pin.gives.is_empty()).map(Self::from).collect()
+    /// The pins that have this effect on a dry run.
+    pub(super) fn all_of(response: &WriteResponse, effect: PinEffect) -> Vec<Self> {
+        let met = response.pins.iter().filter(|met| met.effect() == effect);
+        met.filter_map(|met| met.pin.clone()).map(Self::from).collect()
     }
 
     /// One line for each object, with the pins of that object.
@@ -86,8 +78,9 @@ impl From<admin_v2::Pin> for Stop {
     fn from(pin: admin_v2::Pin) -> Self {
         let taken_back = pin.cause() == Cause::TakenBack;
         let is_kill_switch = !pin.gives.is_empty();
+        let is_off = pin.cause() == Cause::Off;
         let admin_v2::Pin { id, version, by, reason, time_ms, text, .. } = pin;
-        Self { id, taken_back, is_kill_switch, version, by, reason, time_ms, text }
+        Self { id, taken_back, is_kill_switch, is_off, version, by, reason, time_ms, text }
     }
 }
 

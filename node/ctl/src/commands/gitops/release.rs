@@ -6,8 +6,8 @@ use bytes::Bytes;
 use meridian_api::views::format_name;
 use meridian_client::proto::admin::ListKeysRequest;
 use meridian_client::proto::admin_v2::options::Pace;
-use meridian_client::proto::admin_v2::{Cause, Effect, Mode, PinEffect, WhenBusy, WriteResponse};
-use meridian_client::proto::{reason, rule};
+use meridian_client::proto::admin_v2::{Effect, Mode, PinEffect, Remedy, WriteResponse};
+use meridian_client::proto::rule;
 use meridian_client::{Accept, Client, Error};
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -115,8 +115,9 @@ pub(super) enum Planned {
 #[derive(Default)]
 pub(super) struct DryRun {
     response: WriteResponse,
+    /// The pins that refuse the file, or would without `--over`.
     pub(super) stops: Vec<Stop>,
-    /// The stopped flags that the file has otherwise. They refuse nothing.
+    /// The stops and the edits that the file lacks, and that stay.
     pub(super) kept: Vec<Stop>,
     /// The log refuses these very bytes without `--again`.
     is_reverted: bool,
@@ -146,6 +147,10 @@ impl DryRun {
 
     pub(super) fn reverts_rollout(&self) -> bool {
         self.response.reverts_rollout > 0
+    }
+
+    pub(super) fn keeps_edits(&self) -> bool {
+        self.kept.iter().any(|pin| !pin.is_kill_switch)
     }
 
     /// Whether the file has off what each stop keeps off. The two can still differ in their form.
@@ -229,16 +234,13 @@ pub(super) async fn plan(
     }
     let is_abort_alone = aborts.is_some_and(|abort| abort.suffices);
     let undoes = if is_abort_alone { Undoes::default() } else { Undoes::of(state, &candidate, &dry_run) };
-    // The plan shows these pins itself.
-    let warnings = response.warnings.iter().filter(|it| !dry_run.is_reverted || it.rule != rule::PIN_ENDED);
     let shown = format!("{at} version {}", head.version);
-    let kept = response.pins.iter().filter(|met| met.effect() == PinEffect::Kept).flat_map(|met| &met.pin);
-    let state_of_kept = if overrides.keep_pins { "kept" } else { "stopped" };
-    let file =
-        match &kept.map(|pin| clean(&pin.id)).collect::<BTreeSet<_>>().into_iter().collect::<Vec<_>>()[..] {
-            [] => path.to_owned(),
-            ids => format!("{path} ({state_of_kept} whatever these lines say: {})", ids.join(", ")),
-        };
+    let kept: BTreeSet<_> = dry_run.kept.iter().map(|pin| clean(&pin.id)).collect();
+    let stays = if dry_run.keeps_edits() { "the pinned changes stay" } else { "stopped" };
+    let file = match &Vec::from_iter(kept)[..] {
+        [] => path.to_owned(),
+        ids => format!("{path} ({stays} whatever these lines say: {})", ids.join(", ")),
+    };
     Ok(Planned::Release(Box::new(PlannedRelease {
         project,
         environment,
@@ -263,11 +265,11 @@ pub(super) async fn plan(
         request_id: Uuid::new_v4().to_string(),
         schemas: candidate.schemas,
         readers: Readers { regions: state.regions.clone(), sdk_keys },
-        warnings: warnings.map(|finding| findings::line(&finding.clone().into())).collect(),
+        warnings: response.warnings.iter().map(|finding| findings::line(&finding.clone().into())).collect(),
     })))
 }
 
-/// Overrides all that a plan reports instead of failing on it.
+/// Accepts all findings, because the plan reports them instead of failing on them.
 pub(super) async fn dry_run(
     client: &Client,
     state: &ClusterState,
@@ -277,11 +279,17 @@ pub(super) async fn dry_run(
 ) -> Result<DryRun, Error> {
     let name = candidate.at.to_string();
     let (project, environment) = candidate.at.parts();
+    let mut over = Vec::new();
+    if overrides.has_over() {
+        let pins = state.pins(client, &name).await?.into_iter().filter(|pin| pin.gives.is_empty());
+        over.extend(pins.map(|pin| pin.id).filter(|id| overrides.is_over(id)).collect::<BTreeSet<_>>());
+    }
     let mut options = writes::from_source();
-    options.set_mode(Mode::Plan);
+    options.set_mode(Mode::Objections);
     options.expect_version = Some(state.head(&name).version);
     options.reason = "plan".to_owned();
     options.keep_pins = overrides.keep_pins;
+    options.over = over;
     options.with_descriptions = true;
     options.schemas = candidate.schemas.iter().cloned().map(Into::into).collect();
     options.allow_new_environment = !state.environments.contains_key(&name);
@@ -290,23 +298,8 @@ pub(super) async fn dry_run(
     options.accept = accepted.map(|accept| accept.as_str().to_owned()).collect();
     let known = policy.filter(|name| state.policies.contains_key(*name));
     options.pace = known.map(|name| Pace::Policy(name.to_owned()));
-    // Each option is added only after its refusal, because it hides what the plan has to report.
-    let mut response = loop {
-        let what = write::document(candidate.format, candidate.document.clone());
-        match client.write(write::request_to(&project, &environment, what, options.clone())).await {
-            Ok(response) => break response,
-            Err(error) if writes::is_refused_as(&error, &[reason::REVERTED_BEFORE]) && !options.again => {
-                options.again = true;
-            }
-            Err(error)
-                if writes::is_refused_as(&error, &[reason::ROLLOUT_RUNNING])
-                    && options.when_busy() != WhenBusy::Replace =>
-            {
-                options.set_when_busy(WhenBusy::Replace);
-            }
-            Err(error) => return Err(error),
-        }
-    };
+    let what = write::document(candidate.format, candidate.document.clone());
+    let mut response = client.write(write::request_to(&project, &environment, what, options)).await?;
     // The same plan writes these lists first. A finding about a missing list has only the path of the condition.
     for id in &candidate.lists {
         let quoted = format!("{:?}", id.trim_start_matches("list/"));
@@ -315,14 +308,11 @@ pub(super) async fn dry_run(
             _ => it.path != *id,
         });
     }
-    let mut stops = Stop::all_of(&response);
-    if options.again {
-        let undone = response.pins.iter().filter(|met| met.effect() == PinEffect::Undone);
-        let taken_back =
-            undone.filter_map(|met| met.pin.clone()).filter(|pin| pin.cause() == Cause::TakenBack);
-        stops.extend(taken_back.map(Stop::from));
-    }
-    Ok(DryRun { kept: Stop::kept_by(&response), response, stops, is_reverted: options.again })
+    let stops =
+        [PinEffect::Stops, PinEffect::Overridden].map(|effect| Stop::all_of(&response, effect)).concat();
+    // The objection of a pin offers to correct the file too.
+    let is_reverted = response.objections.iter().any(|objection| objection.remedies().eq([Remedy::Again]));
+    Ok(DryRun { kept: Stop::all_of(&response, PinEffect::Kept), stops, response, is_reverted })
 }
 
 pub(super) fn digest(document: &[u8]) -> String {

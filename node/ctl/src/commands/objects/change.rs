@@ -7,7 +7,7 @@ use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop};
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Mode, Objects, Options, Origin, Remedy, Timing, WhenBusy};
+use meridian_client::proto::admin_v2::{Mode, Objects, Options, Origin, Timing, WhenBusy};
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
@@ -22,6 +22,7 @@ use crate::findings;
 use crate::flags::{self, Retry};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
+use crate::remedies::{self, Command};
 use crate::text::{clean, counted, shell_word};
 use crate::view::View;
 
@@ -113,7 +114,7 @@ pub(super) async fn send(
             matches!(&error.error, Error::NotFound { reason, .. } if reason == reason::UNKNOWN_OBJECT);
         let may_create =
             objects.changes.iter().any(|it| matches!(it.change, Some(Change::Put(_) | Change::Merge(_))));
-        let error = with_hint(*error, at, now, queue).hint_if_missing(at);
+        let error = with_hint(*error, at, queue).hint_if_missing(at);
         // The usual hint offers an abort, but the rollout may carry the correction.
         if is_resume && meets_rollout && !now {
             error.hint(RESUME_HINT)
@@ -180,62 +181,37 @@ pub(super) async fn send(
 }
 
 /// Replaces the advice that names options of `meridian publish`.
-pub(super) fn with_hint(
-    detailed: DetailedError,
-    at: &EnvironmentName,
-    is_now: bool,
-    may_queue: bool,
-) -> CommandError {
-    let DetailedError { mut error, advice, .. } = detailed;
-    if let Error::Refused { message, findings, .. } = &mut error
-        && let Some(finding) = findings.first().filter(|finding| finding.rule == rule::OBJECTS_RULES)
-    {
-        "the rules are refused".clone_into(message);
-        let declare = |id| format!("run `meridian flag value {at} {} --safe-value VALUE`", shell_word(id));
-        let hint = finding.path.strip_suffix("#safe_value").map(declare).unwrap_or_default();
-        return CommandError::from(error).hint(hint);
-    }
-    let (Error::Refused { reason, message, .. } | Error::NotFound { reason, message }) = &mut error else {
-        return error.into();
-    };
-    let advice = advice.unwrap_or_default();
-    if advice.offers(Remedy::Abort) && !advice.fact.is_empty() {
-        *message = advice.fact;
-        return CommandError::from(error).hint(format!(
-            "`meridian rollout abort {at} --reason TEXT` undoes the whole rollout immediately; `meridian flag \
-             stop {at} FLAG` stops one flag"
-        ));
-    }
-    let hint: &str = match reason.as_str() {
-        reason::ROLLOUT_RUNNING if is_now => &format!(
-            "use `meridian flag stop {at} FLAG` or \
-             `meridian flag set {at} FILE --merge --now --reason TEXT`"
-        ),
-        reason::ROLLOUT_RUNNING => {
-            // The message offers --replace, which these commands lack.
-            if advice.offers(Remedy::Replace) && !advice.fact.is_empty() {
-                *message = advice.fact;
+pub(super) fn with_hint(mut detailed: DetailedError, at: &EnvironmentName, may_queue: bool) -> CommandError {
+    let has_remedies = detailed.advice.as_ref().is_some_and(|advice| !advice.remedies.is_empty());
+    let hint = match &mut detailed.error {
+        Error::Refused { message, findings, .. }
+            if let Some(finding) = findings.first().filter(|finding| finding.rule == rule::OBJECTS_RULES) =>
+        {
+            "the rules are refused".clone_into(message);
+            let declare = |id| format!("run `meridian flag value {at} {} --safe-value VALUE`", shell_word(id));
+            Some(finding.path.strip_suffix("#safe_value").map(declare).unwrap_or_default())
+        }
+        Error::Refused { reason, .. } | Error::NotFound { reason, .. } => match reason.as_str() {
+            reason::OBJECT_CONFLICT if may_queue && !has_remedies => Some(format!(
+                "`meridian queue list {at}` shows the queued changes, and `meridian flag get {at} ID` the newest objects"
+            )),
+            reason::VERSION_CONFLICT => {
+                Some("whole publishes kept overtaking this change: repeat the command without --request-id".to_owned())
             }
-            return CommandError::from(error).hint(format!(
-                "add `--queue` to make the change after the rollout, or `--now --reason TEXT` to change all \
-                 regions immediately; to undo what is rolling out, run `meridian rollout abort {at} --reason TEXT`"
-            ));
-        }
-        // The message names the ways out.
-        reason::OBJECT_CONFLICT if advice.offers(Remedy::Again) => "",
-        reason::OBJECT_CONFLICT if may_queue => &format!(
-            "`meridian queue list {at}` shows the queued changes, and `meridian flag get {at} ID` the newest objects"
-        ),
-        reason::VERSION_CONFLICT => {
-            "whole publishes kept overtaking this change: repeat the command without --request-id"
-        }
-        reason::INVALID_DOCUMENT => "correct the objects; --dry-run checks them without publishing",
-        reason::NOTHING_PUBLISHED => {
-            "add `--format FORMAT` to `meridian flag create` or `meridian flag set`, or use `meridian publish`"
-        }
-        _ => return error.into(),
+            reason::INVALID_DOCUMENT => Some("correct the objects; --dry-run checks them without publishing".to_owned()),
+            reason::NOTHING_PUBLISHED => Some(
+                "add `--format FORMAT` to `meridian flag create` or `meridian flag set`, or use `meridian publish`"
+                    .to_owned(),
+            ),
+            _ => None,
+        },
+        _ => None,
     };
-    CommandError::from(error).hint(hint)
+    let error = remedies::refused(detailed, Command::Edit, &at.to_string());
+    match hint {
+        Some(hint) => error.hint(hint),
+        None => error,
+    }
 }
 
 #[derive(Serialize)]

@@ -129,7 +129,7 @@ pub(super) async fn begin(
         {
             return Err(overtaken(checker, flag, format!("another write has changed {}", flag.id)).await);
         }
-        Err(error) => return Err(with_hint(*error, at, false, true)),
+        Err(error) => return Err(with_hint(*error, at, true)),
     };
     let Some(change) = written.queued.and_then(|queued| queued.change).map(QueuedChange::from) else {
         return Err(overtaken(checker, flag, "it has left the queue".to_owned()).await);

@@ -134,7 +134,5 @@ async fn dry_run(
     mut request: WriteRequest,
 ) -> Result<WriteResponse, CommandError> {
     request.options.get_or_insert_default().set_mode(Mode::DryRun);
-    with_details(client.write(request))
-        .await
-        .map_err(|error| with_hint(*error, &ramp.environment, false, true))
+    with_details(client.write(request)).await.map_err(|error| with_hint(*error, &ramp.environment, true))
 }

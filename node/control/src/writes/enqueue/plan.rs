@@ -14,8 +14,9 @@ use meridian_model::queue::ObjectChange;
 use meridian_model::queue::plan::{Approval, MAX_AHEAD_MS, Plan, Start, Step};
 use meridian_proto::text::utc;
 
-use crate::writes::attempt::Attempt;
-use crate::writes::objects::{Derived, resolve};
+use crate::writes::draft::Derived;
+use crate::writes::objects::resolve;
+use crate::writes::proposal::Attempt;
 use crate::writes::request::Timing;
 use crate::writes::{NamedChange, Pace, WriteError, approvals};
 

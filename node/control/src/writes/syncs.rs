@@ -98,7 +98,7 @@ impl Syncs {
         self.0.lock().entry(at.clone()).or_insert_with(Entry::new).source = document;
     }
 
-    pub(in crate::writes) fn source(&self, at: &EnvironmentRef) -> Option<Arc<Index>> {
+    pub(super) fn source(&self, at: &EnvironmentRef) -> Option<Arc<Index>> {
         self.0.lock().get(at)?.source.clone()
     }
 

@@ -1,6 +1,5 @@
-//! Prepares a `flag rollback` without a version, which undoes the last change of each flag in all regions.
+//! Finds the last change of a flag, which a `flag rollback` without a version undoes.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_flags::objects::{Id, Index, differs_in_value};
@@ -9,13 +8,11 @@ use meridian_flags::stops::differs_only_in_switch;
 use meridian_model::Release;
 use meridian_model::facts::Origin;
 use meridian_model::pin::names;
-use meridian_model::queue::ObjectChange;
 
-use super::attempt::{Attempt, Prepared};
 use super::error::Final;
-use super::objects::prepare_objects;
-use super::rollback::must_be_tested;
-use super::{Conflict, NamedChange, WriteError, check_objects};
+use super::proposal::Attempt;
+use super::rollback_target::must_be_tested;
+use super::{Conflict, WriteError};
 
 /// Each one is read and indexed. Only stops, resumes and large publishes are compared in vain.
 const MAX_COMPARED_RELEASES: usize = 32;
@@ -28,23 +25,6 @@ pub(super) struct LastChange {
     pub(super) target: Arc<Release>,
     pub(super) old: Arc<Index>,
     pub(super) new: Arc<Index>,
-}
-
-pub(super) async fn prepare_flag_rollback(
-    attempt: &Attempt<'_>,
-    changes: &[NamedChange],
-) -> Result<Prepared, WriteError> {
-    let (mut restores, mut times_ms) = (Vec::new(), BTreeSet::new());
-    for named in changes {
-        let LastChange { id, release, target, .. } = undoable_change(attempt, &named.name).await?;
-        restores
-            .push(NamedChange { name: id.to_string(), change: ObjectChange::AsInVersion(target.version) });
-        check_objects(&restores, "")?;
-        times_ms.insert(release.time_ms);
-    }
-    let mut prepared = prepare_objects(attempt, &restores, None).await?;
-    prepared.receipt.undone_ms = times_ms.first().copied();
-    Ok(prepared)
 }
 
 /// Refuses a change whose undoing would probably do harm, so that two people can answer one alert.

@@ -13,11 +13,11 @@ use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Format, Release, Version};
 use meridian_serve::objects;
 
-use super::WriteError;
-use super::pins::Pins;
+use super::Pins;
+use crate::writes::WriteError;
 
 impl Pins<'_> {
-    pub(super) async fn forms(&self, release: &Release) -> Result<Forms, WriteError> {
+    pub(in crate::writes) async fn forms(&self, release: &Release) -> Result<Forms, WriteError> {
         let served = self.index(release).await?;
         let pins = self.all();
         let guessed = self.guess_switches(release, &served, &pins).await?;
@@ -33,7 +33,7 @@ impl Pins<'_> {
     }
 
     /// Those of the settled release if a rollout runs, and of the newest. Empty if one has no index.
-    pub(super) async fn current_forms(&self) -> Result<Vec<Forms>, WriteError> {
+    pub(in crate::writes) async fn current_forms(&self) -> Result<Vec<Forms>, WriteError> {
         let at = &self.write.at;
         let settled = self.directory.running_rollout(at).and(self.directory.settled(at));
         let mut current = Vec::new();
@@ -45,7 +45,7 @@ impl Pins<'_> {
     }
 
     /// What a rollback to this release brings back. A flag that was deleted while it was stopped keeps the value of its stop.
-    pub(super) async fn restored_forms(&self, release: &Release) -> Result<Forms, WriteError> {
+    pub(in crate::writes) async fn restored_forms(&self, release: &Release) -> Result<Forms, WriteError> {
         let mut forms = self.forms(release).await?;
         let pins = self.all();
         let mut by_version = BTreeMap::<_, Vec<_>>::new();
@@ -64,7 +64,7 @@ impl Pins<'_> {
     }
 
     /// The document before a stop. `None` if the stop has changed nothing, or if the history has dropped it.
-    pub(super) async fn before_stop(&self, pin: &Pin) -> Result<Option<Arc<Index>>, WriteError> {
+    pub(in crate::writes) async fn before_stop(&self, pin: &Pin) -> Result<Option<Arc<Index>>, WriteError> {
         match self.directory.release_before(&self.write.at, pin.version) {
             Some(release) if self.has_released(pin) => Ok(self.documents.index_of(release).await?.ok()),
             _ => Ok(None),
@@ -86,7 +86,7 @@ impl Pins<'_> {
         let at = &self.write.at;
         let mut guessed = BTreeMap::new();
         // The flag of an ended stop gets the switch that it has today.
-        let ended = ended_stops(self.directory, at, release.version, served);
+        let ended = ended_stops(self.directory, at, release.version, served, pins);
         if !ended.is_empty() {
             let head = self.directory.head(at);
             let newest = self.index(&*self.directory.find_release(at, head)?).await?;
@@ -117,7 +117,7 @@ impl Pins<'_> {
 }
 
 /// `None` for a document that has too many objects for an index.
-pub(super) fn if_indexed(forms: Result<Forms, WriteError>) -> Result<Option<Forms>, WriteError> {
+pub(in crate::writes) fn if_indexed(forms: Result<Forms, WriteError>) -> Result<Option<Forms>, WriteError> {
     match forms {
         Err(WriteError::Index(objects::Error::TooMany(_))) => Ok(None),
         forms => forms.map(Some),
@@ -125,7 +125,13 @@ pub(super) fn if_indexed(forms: Result<Forms, WriteError>) -> Result<Option<Form
 }
 
 /// The flags that are stopped in a version, and that a later one has resumed or stopped anew.
-fn ended_stops(directory: &Directory, at: &EnvironmentRef, version: Version, served: &Index) -> Vec<Id> {
+fn ended_stops(
+    directory: &Directory,
+    at: &EnvironmentRef,
+    version: Version,
+    served: &Index,
+    pins: &[Numbered],
+) -> Vec<Id> {
     let next: BTreeMap<_, _> =
         directory.releases(at, version + 1..Version::MAX).rev().flat_map(|it| switchings(it)).collect();
     if next.is_empty() {
@@ -138,8 +144,7 @@ fn ended_stops(directory: &Directory, at: &EnvironmentRef, version: Version, ser
         if served.format() == Format::Json {
             // It has no mark, and a stop or a resume that changes no value makes no release. So either one proves nothing.
             // A stop that is in force would know this version if it had replaced the earlier one.
-            let is_stopped = || directory.pins(at).any(|(_, pin)| pin.stop.is_some() && pin.id == *id);
-            follows_stop && (precedes_resume || *next == Some(Action::Stop) && !is_stopped())
+            follows_stop && (precedes_resume || *next == Some(Action::Stop) && stop_of(pins, id).is_none())
         } else {
             // A stopped flag without a mark was written as off.
             has_stop_record(served, id) && (follows_stop || precedes_resume)

@@ -212,7 +212,10 @@
  * @property {Difference[]} differences
  * @property {string[]} [differing] Objects that the copies use, which differ and are not copied.
  * @property {{id: string, text: string}[]} [copies]
+ * @property {CopyRemark[]} [remarks]
  */
+
+/** @typedef {{id: string, kind: string, text: string}} CopyRemark How a copy differs from its source. */
 
 /**
  * @typedef {object} Trial

@@ -7,7 +7,7 @@ mod adjust;
 mod borders;
 mod check;
 mod contradictions;
-mod copy;
+pub(crate) mod copy;
 mod named_users;
 mod resolve;
 mod split;
@@ -20,7 +20,7 @@ use serde::Serialize;
 
 pub use adjust::Adjustment;
 pub use check::{Problem, Refused};
-pub use copy::{Copied, adopt, alike, copy, counterpart, with_booleans_of, with_percentages_of};
+pub use copy::{Audience, Copied, OwnRules, Remark, RemarkKind, alike, copy, counterpart};
 pub use split::TypedPart;
 pub use values::Typed;
 pub(crate) use warnings::warnings;

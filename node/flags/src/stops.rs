@@ -300,17 +300,16 @@ pub fn stopped(id: &str, json: bytes::Bytes) -> bytes::Bytes {
     else {
         return json;
     };
-    let default = stopping(of_type).and_then(|stopping| (stopping.safe_value)(of_type, object));
-    if default.is_some_and(|value| Node::of(&value.json).kind() == Kind::Bool) {
+    // Where the format allows it, applications keep the defaults in their code, which may be true.
+    let Some(stopping) = stopping(of_type).filter(|stopping| stopping.rules_member.is_none()) else {
+        return switch::set(of_type, object, false, layout).into();
+    };
+    if (stopping.safe_value)(of_type, object).is_some_and(|value| Node::of(&value.json).kind() == Kind::Bool)
+    {
         return stop_or_switch_off(of_type, object, layout).into();
     }
-    // Any value would be that of the source, so applications keep the defaults in their code.
-    let serves_default_while_off = stopping(of_type).is_some_and(|stopping| stopping.rules_member.is_none());
-    let empty = if serves_default_while_off {
-        force(of_type, object, Some(SafeValue::unnamed("{}")), layout)
-    } else {
-        None
-    };
+    // Any other value would be that of the source.
+    let empty = force(of_type, object, Some(SafeValue::unnamed("{}")), layout);
     empty.unwrap_or_else(|| switch::set(of_type, object, false, layout)).into()
 }
 

@@ -19,6 +19,29 @@ export async function testTrouble(tools) {
   const tab = await newTab(await tokenOf("cy", "web"));
   for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, plainJson]) await test({ ...tools, ...tab });
   await tab.page.close();
+  await promotion(tools);
+}
+
+async function promotion({ meridian, newTab, tokenOf, step }) {
+  step("a copy says what it keeps, and replaces a live rule only on request");
+  await meridian("project", "create", "promo");
+  for (const name of ["staging", "live"]) await meridian("env", "create", `promo/${name}`);
+  await meridian("flag", "create", "promo/staging", "cart", "--format", "flagd", "--when", "country=DE");
+  await meridian("flag", "copy", "promo/staging", "promo/live", "cart", "--on");
+  await meridian("flag", "deny", "promo/live", "cart", "customer-900");
+  await meridian("flag", "rule", "remove", "promo/staging", "cart", "1");
+  await meridian("flag", "rule", "add", "promo/staging", "cart", "--when", "country=FR");
+  const { page, open, press, sees, publish } = await newTab(await tokenOf("di", "promo"));
+  await open("promo/live", { from: "staging" });
+  await press("cart", "checkbox", "Space");
+  await press("Copy 1 to live");
+  await sees(/country is DE.*country is FR.*Also copy who gets it/);
+  await press(/Also copy who gets it/, "checkbox", "Space");
+  await press("Copy 1 to live");
+  await sees(/keeps its 1 named user/, page.getByRole("dialog"));
+  await publish(3);
+  assert.match(await meridian("flag", "rule", "list", "promo/live", "cart"), /customer-900[^]*FR/);
+  await page.close();
 }
 
 /** The message that describes a field. */
@@ -90,7 +113,7 @@ async function copies({ page, meridian, step, open, control, press, sees, publis
   await press("Copy 1 to live");
   await publish(2);
   await open("web/live", { search: "refunds" });
-  await sees("nobody (off)");
+  await sees("the default in the code (disabled)");
 
   step("a change of a segment names the flags that it reaches, and a rule can use a segment");
   await open("web/staging", { id: "flag/banner" });

@@ -130,11 +130,8 @@ fn flag_is_created_tried_and_copied_in_each_format() {
             json!(["only_source", "only_source"])
         );
         live.run(&format!("{compare} checkout"));
-        assert_eq!(
-            (&live.object("checkout")["stopped"], gets(&live, "AT")),
-            (&json!(true), json!(false)),
-            "{format}"
-        );
+        assert_eq!(live.object("checkout")["enabled"], false, "{format}");
+        assert_eq!(gets(&live, "AT"), if format == "flagd" { Value::Null } else { json!(false) }, "{format}");
         assert_eq!(live.json(&compare)["total"], 0, "{format}");
         live.run("flag enable ENV checkout");
         assert_eq!(gets(&live, "AT"), true, "{format}");
@@ -150,7 +147,7 @@ fn flag_is_created_tried_and_copied_in_each_format() {
         );
         assert_eq!([&tried["published"]["value"], &tried["changed"]["value"]], [false, true], "{format}");
         staging.http("/objects/ENV", changes, 200);
-        live.run(&format!("{compare} checkout"));
+        live.run(&format!("{compare} checkout --on"));
         assert_eq!(gets(&live, "US"), true, "{format}");
 
         let check = live.http("/objects/ENV?dry_run", json!({"rules": {segment: {"kind": "segment", "rules": [
@@ -204,7 +201,7 @@ fn copy_brings_a_new_exclusion_to_a_live_flag_but_no_new_launch() {
         staging.run("flag rule add ENV cart --when country=NZ --value off");
         shared().meridian(&copy).says(&["10 % → nobody in NZ; else 10 %"]);
         staging.run("flag rule add ENV cart --when country=DE");
-        shared().meridian(&copy).fails(1, &["meridian flag rule add"]);
+        shared().meridian(&copy).says(&["nobody in NZ; else 10 % in DE; else 10 %"]);
     }
 }
 

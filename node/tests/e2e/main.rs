@@ -66,6 +66,7 @@ mod mitigations;
 mod objects;
 mod overwriting;
 mod pins;
+mod promotion;
 mod publish_checks;
 mod queue;
 mod ramps;

@@ -87,9 +87,9 @@ fn copy_keeps_the_percentage_and_a_new_flag_has_no_effect() {
         let stage = at.environment.replace("live", "stage");
         at.run(&format!("env create {stage}")).ok();
         at.run(&format!("flag create ENV cart --format {format} --when country=DE --share 5")).ok();
-        at.run(&format!("flag create {stage} cart --format {format} --when country=DE,AT --share 100")).ok();
+        at.run(&format!("flag create {stage} cart --format {format} --when country=DE --share 100")).ok();
         at.run(&format!("flag copy {stage} ENV cart")).ok();
-        at.run("flag list ENV").says(&["5 %", "AT"]);
+        at.run("flag list ENV").says(&["5 %"]);
         at.run(&format!("flag copy {stage} ENV cart --on")).ok();
         assert!(!at.run("flag list ENV").ok().contains("5 %"), "{format}");
     }

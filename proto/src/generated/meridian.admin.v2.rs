@@ -856,7 +856,8 @@ pub struct CompareObjectsRequest {
     /// Up to 1,000 ids or names of the source, for which the response has `copies`. Empty compares all objects.
     #[prost(string, repeated, tag = "6")]
     pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-    /// In `copies`, a flag that is new in the destination keeps its switch instead of arriving stopped.
+    /// `copies` have the source's percentages and named users, and may replace live rules. A flag that is new in the
+    /// destination keeps its switch instead of arriving off.
     #[prost(bool, tag = "7")]
     pub active: bool,
 }
@@ -885,6 +886,22 @@ pub struct CompareObjectsResponse {
     pub differing: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(message, optional, tag = "9")]
     pub freshness: ::core::option::Option<super::super::config::v1::Freshness>,
+    /// Revision 6. How the copies differ from their source.
+    #[prost(message, repeated, tag = "10")]
+    pub remarks: ::prost::alloc::vec::Vec<CopyRemark>,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CopyRemark {
+    /// In the destination.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// `kept`: every copy keeps this of the destination. `withheld`: `active` would bring this. Or `no_safe_value`.
+    #[prost(string, tag = "2")]
+    pub kind: ::prost::alloc::string::String,
+    /// For people. It continues the name of the object, as in "keeps its 2 named users".
+    #[prost(string, tag = "3")]
+    pub text: ::prost::alloc::string::String,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

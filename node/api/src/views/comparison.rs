@@ -17,7 +17,15 @@ pub struct Comparison {
     pub alike: u32,
     pub copies: Vec<Value>,
     pub differing: Vec<String>,
+    pub remarks: Vec<CopyRemark>,
     pub freshness: Option<Freshness>,
+}
+
+#[derive(Serialize)]
+pub struct CopyRemark {
+    pub id: String,
+    pub kind: String,
+    pub text: String,
 }
 
 #[derive(Serialize)]
@@ -51,6 +59,11 @@ impl From<CompareObjectsResponse> for Comparison {
             alike: response.alike,
             copies: copies.collect(),
             differing: response.differing,
+            remarks: response
+                .remarks
+                .into_iter()
+                .map(|admin_v2::CopyRemark { id, kind, text, .. }| CopyRemark { id, kind, text })
+                .collect(),
             freshness: response.freshness.map(Freshness::from),
         }
     }

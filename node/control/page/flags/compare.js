@@ -7,7 +7,7 @@ import { openReview } from "./review.js";
 import { underWayNote } from "./rollout.js";
 
 /** @import {Environment} from "./environment.js" */
-/** @import {Comparison, Difference, Page, Rollout} from "../types.js" */
+/** @import {Comparison, CopyRemark, Difference, Page, Refusal, Rollout} from "../types.js" */
 
 /** Keeps the address of the request short. */
 const MAX_COPIES = 100;
@@ -19,9 +19,13 @@ export function compareAddress({ environment, siblings }) {
   return environment.isProduction ? environment.address({ from: other.name }) : other.address({ from: environment.name });
 }
 
-/** @type {(source: Environment, destination: Environment, ids?: string[]) => Promise<Comparison>} */
-export function compare(source, destination, ids = []) {
-  return ask(`${source.route("compare")}?${new URLSearchParams([["to", destination.path], ...ids.map((id) => ["id", id])])}`);
+/** The label of the choice that the command calls `--on`. */
+export const WITH_AUDIENCE = "Also copy who gets it";
+
+/** @type {(source: Environment, destination: Environment, ids?: string[], withAudience?: boolean) => Promise<Comparison>} */
+export function compare(source, destination, ids = [], withAudience = false) {
+  const query = new URLSearchParams([["to", destination.path], ...ids.map((id) => ["id", id]), ["on", String(withAudience)]]);
+  return ask(`${source.route("compare")}?${query}`);
 }
 
 /**
@@ -29,13 +33,17 @@ export function compare(source, destination, ids = []) {
  * @param {Environment} source
  * @param {Environment} destination
  * @param {string[]} ids
- * @param {boolean} activates Whether a flag that is new there, and active in the source, is switched on.
+ * @param {boolean} withAudience Whether percentages, named users and the switch of a new flag come too, and live rules may be replaced.
  */
-export async function copy(source, destination, ids, activates) {
+export async function copy(source, destination, ids, withAudience) {
   if (ids.length > MAX_COPIES) throw new Error(`choose at most ${MAX_COPIES} at a time`);
   // One request, because the node numbers the segments that come along.
-  const { copies = [], differing = [], differences, destination_version: version, format } = await compare(source, destination, ids);
-  const note = differing.length > 0 ? notCopied(differing) : "";
+  const compared = await compare(source, destination, ids, withAudience).catch(async (/** @type {Refusal} */ error) => {
+    if (withAudience || error.status !== 400) throw error;
+    await compare(source, destination, ids, true);
+    throw new Error(`${error.message}. To do that, choose “${WITH_AUDIENCE}”`);
+  });
+  const { copies = [], differing = [], remarks = [], differences, destination_version: version, format } = compared;
   /** @type {import("./changes.js").Change[]} */
   const changes = copies.map(({ id, text }) => {
     const found = differences.find((it) => it.id === id);
@@ -43,7 +51,7 @@ export async function copy(source, destination, ids, activates) {
     if (drafted?.edit && !(drafted.edit.kind === "copy" && drafted.edit.text === text)) {
       throw new Error(`you have an unpublished change of ${drafted.name} in ${destination.name}: publish or discard it first`);
     }
-    const isOn = activates && found?.role === "flag" && found.state === "only_source" && found.source_enabled;
+    const isOn = withAudience && found?.role === "flag" && found.state === "only_source" && found.source_enabled;
     const about = {
       id,
       name: found?.name ?? nameOf(id),
@@ -52,10 +60,16 @@ export async function copy(source, destination, ids, activates) {
       isNew: found?.state !== "differs",
       format: version ? undefined : format,
     };
-    return { ...about, edit: { kind: "copy", text, note: found ? note : "" }, active: isOn ? true : drafted?.active };
+    const notes = remarks.filter((it) => it.id === id).map(remarkText);
+    if (found && differing.length > 0) notes.push(notCopied(differing));
+    return { ...about, edit: { kind: "copy", text, note: notes.join(" ") }, active: isOn ? true : drafted?.active };
   });
   for (const change of changes) destination.setChange(change.id, change);
 }
+
+/** @type {(remark: CopyRemark) => string} */
+const remarkText = ({ kind, text }) =>
+  `It ${text.replace(/\.$/, "")}.${kind === "no_safe_value" ? " Declare one on its page, so that you can stop it." : ""}`;
 
 /** @type {(difference: Difference) => HTMLElement | false} */
 export const alsoCopies = ({ needs }) => needs.length > 0 && h("small", {}, `Also copies ${list(needs.map(nameOf))}`);
@@ -70,18 +84,19 @@ export async function compareView(page) {
   if (!source) throw Object.assign(new Error(`there is no environment ${address.get("from")} to compare with`), { status: 404 });
   /** @type {Set<string>} */
   const chosen = new Set();
-  let activates = false;
+  let withAudience = false;
   const result = h("section", { class: "panel flush", "aria-label": "Differences" });
   const problem = h("div");
   const add = button(
     "",
     async () => {
       try {
-        await copy(source, environment, [...chosen], activates);
+        await copy(source, environment, [...chosen], withAudience);
         redraw(problem);
         openReview(page);
       } catch (error) {
         redraw(problem, failure(error));
+        problem.scrollIntoView({ block: "nearest" });
       }
     },
     { class: "main" },
@@ -146,7 +161,7 @@ export async function compareView(page) {
         { role: "row" },
         ["Name", source.name, environment.name].map((label) => h("th", { scope: "col" }, label)),
       );
-      const onchange = () => (activates = !activates);
+      const onchange = () => (withAudience = !withAudience);
       redraw(
         result,
         h("p", { class: "tally" }, `${tally.join("")}${count(alike)} alike${cut}`),
@@ -168,10 +183,10 @@ export async function compareView(page) {
                 { class: "row foot" },
                 checkbox(
                   [
-                    "Switch new flags on",
-                    h("small", {}, "Otherwise they arrive off, or with their safe value. Other flags keep their switch."),
+                    WITH_AUDIENCE,
+                    h("small", {}, "Otherwise a new flag arrives off, a new rule arrives at 0 %, and percentages stay as they are."),
                   ],
-                  { checked: activates, onchange },
+                  { checked: withAudience, onchange },
                 ),
                 add,
               ),
@@ -208,7 +223,7 @@ export async function compareView(page) {
         select(all, environment.name, (to) => open(source.name, to), { "aria-label": "Copy to", "data-key": "to" }),
       ),
     ),
-    problem,
     result,
+    problem,
   );
 }

@@ -1,7 +1,7 @@
 // One object in each environment of the project, with the way to copy it there.
 
 import { person } from "../words.js";
-import { alsoCopies, compare, copy, notCopied } from "./compare.js";
+import { WITH_AUDIENCE, alsoCopies, compare, copy, notCopied } from "./compare.js";
 import { audience, button, checkbox, failure, h, oneAtATime, redraw, since, tag } from "../html.js";
 import { underWayNote } from "./rollout.js";
 
@@ -49,13 +49,14 @@ async function card(page, { id, object: own, change }, other) {
       ),
     );
     if (other === environment || !own) return item;
-    const { differences, differing = [] } = await compare(environment, other, [id]);
+    // With the audience, because the node refuses to prepare a copy without it that would replace a live rule.
+    const { differences, differing = [] } = await compare(environment, other, [id], true);
     const difference = differences.find((it) => it.id === id);
     const problem = h("div");
-    let activates = false;
+    let withAudience = false;
     const onclick = async () => {
       try {
-        await copy(environment, other, [id], activates);
+        await copy(environment, other, [id], withAudience);
         await page.go(other.address({ id, review: "now" }));
       } catch (error) {
         redraw(problem, failure(error));
@@ -65,12 +66,13 @@ async function card(page, { id, object: own, change }, other) {
       alsoCopies(difference),
       differing.length > 0 && h("small", { class: "odd" }, notCopied(differing)),
       change && h("small", { class: "odd" }, "The copy has what is published here, without your changes."),
-      !object &&
-        own.enabled &&
-        own.role === "flag" &&
-        checkbox(["Switch it on there", h("small", {}, "Otherwise it arrives off, or with its safe value.")], {
-          onchange: () => (activates = !activates),
-        }),
+      (object || (own.enabled && own.role === "flag")) &&
+        checkbox(
+          object
+            ? [WITH_AUDIENCE, h("small", {}, "Otherwise a new rule arrives at 0 %, and percentages stay as they are.")]
+            : ["Switch it on there", h("small", {}, "Otherwise it arrives off, or with its safe value.")],
+          { onchange: () => (withAudience = !withAudience) },
+        ),
       problem,
       button(`Copy to ${other.name}`, onclick, { "data-key": `copy ${other.name}` }),
     ];

@@ -54,7 +54,7 @@ calls! {
     write(WriteRequest) -> WriteResponse: write::write;
     history(HistoryRequest) -> HistoryResponse: history::history;
     describe_objects(DescribeObjectsRequest) -> DescribeObjectsResponse: objects::describe_objects;
-    compare_objects(CompareObjectsRequest) -> CompareObjectsResponse: objects::compare_objects;
+    compare_objects(CompareObjectsRequest) -> CompareObjectsResponse: compare::compare_objects;
     list_schemas(ListSchemasRequest) -> ListSchemasResponse: schemas::list_schemas;
     describe_use(DescribeUseRequest) -> DescribeUseResponse: unused::describe_use;
     try_user(TryUserRequest) -> TryUserResponse: try_user::try_user;

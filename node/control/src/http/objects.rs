@@ -153,7 +153,8 @@ async fn compare(call: Call) -> Result<Response, Status> {
     (asked.project, asked.environment) = (project, environment);
     (asked.to_project, asked.to_environment) = (to.0.to_owned(), to.1.to_owned());
     asked.ids = std::iter::from_fn(|| query.text("id")).collect();
-    query.finish("to or id")?;
+    asked.active = query.parse("on")?.unwrap_or(false);
+    query.finish("to, id or on")?;
     let compared = session.call(AdminV2::compare_objects, asked).await?;
     gateway::respond(move || json!(views::Comparison::from(compared))).await
 }

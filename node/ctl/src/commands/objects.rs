@@ -112,8 +112,8 @@ pub enum ObjectCommand {
     /// Compare two environments, or copy flags from one to the other
     ///
     /// A copy includes the rules of a flag, and brings missing segments along. A flag that exists in the destination
-    /// keeps its switch and its percentages, and also its salts, so that users stay in their buckets. A new flag
-    /// arrives turned off.
+    /// keeps its switch, its safe value, its named users, its percentages and the rules that were added there, and a new
+    /// rule arrives at 0 %. A new flag arrives turned off.
     #[command(after_help = examples!("meridian flag copy shop/staging shop/live", "meridian flag copy shop/staging shop/live checkout"))]
     Copy(copy::Copy),
     /// Add, replace or delete the flags and segments in a file, as one new version

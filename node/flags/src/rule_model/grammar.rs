@@ -33,6 +33,8 @@ pub(crate) struct Grammar {
     pub(crate) renumber: fn(&str, Node<'_>, &Renumbering<'_>) -> String,
     /// The first object with the salts, targets and switch of the second. The list pairs their rules.
     pub(crate) adopt: fn(Type, Node<'_>, Node<'_>, &[Option<usize>]) -> String,
+    /// The members of an object that hold its rules, variants and default.
+    pub(crate) rule_members: &'static [&'static str],
     /// The members of an object and of its [`Rule::source`] that decide which users are in the rule's share.
     pub(crate) seed: for<'a> fn(Node<'a>, Node<'a>) -> Vec<Option<Node<'a>>>,
     /// What a condition may name: its kind and name. `None` for any other id.
@@ -144,6 +146,7 @@ pub(crate) struct Writing<'a> {
 pub(crate) struct Pair<'a> {
     pub(crate) new: &'a Rule,
     pub(crate) old: Option<&'a Rule>,
+    /// `None` also for a copied rule, whose `old` is stored in another environment.
     pub(crate) old_position: Option<usize>,
 }
 

@@ -236,7 +236,7 @@ fn usual_place(rules: &[Rule], new: &Rule, denied: Option<&str>) -> usize {
 }
 
 /// Whether it gives the flag to nobody, and exists for its guard.
-fn only_remembers_users(rule: &Rule) -> bool {
+pub(super) fn only_remembers_users(rule: &Rule) -> bool {
     rule.share == 0.0 && rule.by.is_none() && !rule.conditions.is_empty() && rule.is_for_everyone()
 }
 

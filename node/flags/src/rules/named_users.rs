@@ -95,14 +95,7 @@ pub(super) fn take_out(
             false if lifts_guards => Operator::IsNoneOf,
             _ => return true,
         };
-        rule.conditions.retain_mut(|condition| {
-            if ids(grammar, condition, operator).is_none() {
-                return true;
-            }
-            let values = values(condition);
-            values.retain(|id| !users.contains(id));
-            !values.is_empty()
-        });
+        drop_ids(grammar, rule, operator, &users);
         !(was_list && rule.conditions.is_empty())
     });
 }
@@ -136,6 +129,13 @@ pub(super) fn excluded<'a>(grammar: &Grammar, flag: &'a Flag, counts: impl Fn(&R
     common.unwrap_or_default().into_iter().cloned().collect()
 }
 
+/// The rule as it is before these users are excluded.
+pub(super) fn without_guard(grammar: &Grammar, rule: &Rule, excluded: &HashSet<&String>) -> Rule {
+    let mut rule = rule.clone();
+    drop_ids(grammar, &mut rule, Operator::IsNoneOf, excluded);
+    rule
+}
+
 /// The ids of a list.
 pub(super) fn listed<'a>(grammar: &Grammar, rule: &'a Rule) -> Option<&'a [String]> {
     let [only] = &rule.conditions[..] else { return None };
@@ -143,7 +143,7 @@ pub(super) fn listed<'a>(grammar: &Grammar, rule: &'a Rule) -> Option<&'a [Strin
     if is_whole { ids(grammar, only, Operator::IsOneOf) } else { None }
 }
 
-fn any_rule_admits(grammar: &Grammar, flag: &Flag) -> bool {
+pub(super) fn any_rule_admits(grammar: &Grammar, flag: &Flag) -> bool {
     grammar.abilities.falls_through || flag.kind == Kind::Segment && grammar.segment_needs_condition
 }
 
@@ -155,6 +155,17 @@ fn is_list(grammar: &Grammar, rule: &Rule) -> bool {
 fn unit_guard(grammar: &Grammar, rule: &Rule) -> Option<Test> {
     let unit = rule.by.as_ref().filter(|by| *by != grammar.vocabulary.user_id)?;
     Some(Test::attribute(&format!("{}{unit}", grammar.vocabulary.further_ids?), Operator::IsSet, Vec::new()))
+}
+
+fn drop_ids(grammar: &Grammar, rule: &mut Rule, operator: Operator, users: &HashSet<&String>) {
+    rule.conditions.retain_mut(|condition| {
+        if ids(grammar, condition, operator).is_none() {
+            return true;
+        }
+        let values = values(condition);
+        values.retain(|id| !users.contains(id));
+        !values.is_empty()
+    });
 }
 
 fn exclude_from(grammar: &Grammar, rule: &mut Rule, users: &[String]) {

@@ -158,7 +158,7 @@ impl<'a> Values<'a> {
     }
 }
 
-fn variant_with(flag: &mut Flag, json: &str) -> String {
+pub(super) fn variant_with(flag: &mut Flag, json: &str) -> String {
     let wanted = canonical(json);
     if let Some(variant) = flag.variants.iter().find(|variant| canonical(&variant.value) == wanted) {
         return variant.name.clone();

@@ -9,7 +9,7 @@ use meridian_model::queue::EditKind;
 use serde_json::{Value, json};
 
 use crate::fixture::{
-    FORMATS, adjust, attribute, country, create_f, edit, flagd, gate_rule, object, put, said, send, statsig,
+    FORMATS, adjust, attribute, country, create_f, edit, flagd, gate_rule, object, said, send, statsig,
 };
 
 fn with_conditions(format: Format, conditions: &[Value]) -> Result<Index, String> {
@@ -214,9 +214,8 @@ fn a_stored_split_keeps_its_seed_through_ramps_and_copies() {
     assert_eq!(object(&ramp(&ramp(&live, 100.0), 10.0), "flag/f")["targeting"], split);
     for share in [50, 100] {
         let staging = create_f(Format::Flagd, json!({"rules": [{"share": share}]})).unwrap();
-        let (id, json) = rules::copy(&staging, &live, &["flag/f".into()]).unwrap().changes.remove(0);
-        let copied = put(&live, &id, json).0;
-        assert!(rules::alike(&staging, &copied, &id));
+        let (copied, _) = crate::copies::copy(&staging, &live, "flag/f");
+        assert!(rules::alike(&staging, &copied, "flag/f"));
         assert_eq!(object(&ramp(&copied, 10.0), "flag/f")["targeting"], split);
     }
 }

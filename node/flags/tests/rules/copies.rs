@@ -4,17 +4,22 @@ use meridian_flags::edits::Change;
 use meridian_flags::formats;
 use meridian_flags::objects::Index;
 use meridian_flags::rule_model::{Kind, State};
-use meridian_flags::rules::{self, Copied};
+use meridian_flags::rules::{self, Audience, Copied, OwnRules};
 use meridian_model::Format;
 use serde_json::json;
 
 use crate::fixture::*;
 
+/// Copies with the source's percentages, onto a flag that has nothing of its own.
 pub fn copy(from: &Index, to: &Index, id: &str) -> (Index, Copied) {
-    let copied = rules::copy(from, to, &[id.into()]).unwrap();
+    let copied = rules::copy(from, to, &[id.into()], &OwnRules::default(), Audience::OfSource).unwrap();
     let changes: Vec<_> =
         copied.changes.iter().map(|(id, json)| (id.clone(), Change::Put(json.clone()))).collect();
     (change(to, &changes).0, copied)
+}
+
+fn refusal(from: &Index, to: &Index, id: &str) -> String {
+    rules::copy(from, to, &[id.into()], &OwnRules::default(), Audience::OfSource).unwrap_err().to_string()
 }
 
 #[test]
@@ -97,10 +102,8 @@ fn copy_keeps_a_stop_and_does_not_bring_one() {
 #[test]
 fn copy_that_needs_another_flag_is_refused() {
     let from = unleash(json!({"dependencies": [{"feature": "parent"}]}));
-    let refused =
-        rules::copy(&from, &formats::empty_index(Format::Unleash), &["feature/f".into()]).unwrap_err();
     assert_eq!(
-        refused.to_string(),
+        refusal(&from, &formats::empty_index(Format::Unleash), "feature/f"),
         "feature/f needs feature/parent, which the destination does not have: copy both"
     );
 }
@@ -128,6 +131,6 @@ fn merge_ramps_a_flag_that_arrived_stopped_and_leaves_it_so() {
 fn copy_of_a_new_nested_flag_invents_no_top_level_member() {
     let from = index(Format::Json, &json!({"f": {"c": true, "new": true}}));
     let to = index(Format::Json, &json!({"f": {"c": false}}));
-    let refused = rules::copy(&from, &to, &["entry/f.new".into()]).unwrap_err();
-    assert!(refused.to_string().contains("by an edit of entry/f"), "{refused}");
+    let refused = refusal(&from, &to, "entry/f.new");
+    assert!(refused.contains("by an edit of entry/f"), "{refused}");
 }

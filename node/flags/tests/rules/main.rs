@@ -7,6 +7,7 @@ mod findings;
 mod fixture;
 mod mitigations;
 mod projects;
+mod promotions;
 mod properties;
 mod variants;
 mod words;

@@ -1,16 +1,14 @@
-//! Describes and compares objects. Each answer has its freshness, because a node without a leader answers too.
+//! Describes objects. Each answer has its freshness, because a node without a leader answers too.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
 use meridian_flags::objects::{Id, REST};
-use meridian_flags::{formats, rules};
+use meridian_flags::rules;
 use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Release, Role};
-use meridian_proto::admin_v2::{
-    CompareObjectsRequest, CompareObjectsResponse, DescribeObjectsRequest, DescribeObjectsResponse,
-};
+use meridian_model::{EnvironmentRef, Release};
+use meridian_proto::admin_v2::{DescribeObjectsRequest, DescribeObjectsResponse};
 use meridian_serve::grpc::lookup;
 use meridian_serve::objects::listing::{self, LastChange};
 use meridian_serve::objects::{Query, QuestionError, Source, words};
@@ -21,9 +19,8 @@ use tonic::Status;
 use super::changes::Changes;
 use super::{environments, history};
 use crate::admin::caller::Caller;
-use crate::admin::objects::{authored, await_version, index, mark_elsewhere, show_authored, stored_document};
+use crate::admin::objects::{await_version, index, mark_elsewhere, show_authored, stored_document};
 use crate::admin::releases::find_release;
-use crate::admin::v2::compare;
 use crate::{status, wire};
 
 /// After this time, a list compares no further releases. The next request goes on.
@@ -59,45 +56,6 @@ pub(super) async fn describe_objects(
     response.freshness = Some(freshness);
     response.environment = Some(environments::with_details(directory, &at));
     response.rollout = directory.running_rollout(&at).map_or(0, |running| running.version);
-    Ok(response)
-}
-
-pub(super) async fn compare_objects(
-    caller: &Caller,
-    request: CompareObjectsRequest,
-) -> Result<CompareObjectsResponse, Status> {
-    caller.has_in(Role::Reader, &request.to_project, &request.to_environment)?;
-    let from_at = lookup::environment_name(&request.project, &request.environment)?;
-    let to_at = lookup::environment_name(&request.to_project, &request.to_environment)?;
-    // A copy must not take the flag from before the operator's last change. A node without a leader says its age.
-    let _ = caller.handle().barrier(environments::CATCH_UP_TIMEOUT.min(caller.time_left())).await;
-    let freshness = caller.freshness();
-    let source = find_release(caller, &from_at, 0)?;
-    let destination = newest(caller, &to_at)?;
-    let to = match &destination {
-        None => Arc::new(formats::empty_index(source.format)),
-        Some(release) if release.format == source.format => index(caller, release).await?,
-        Some(release) => {
-            return Err(Status::invalid_argument(format!(
-                "{from_at} has the format {}, and {to_at} has {}: compare environments of one format",
-                source.format, release.format
-            )));
-        }
-    };
-    let from = index(caller, &source).await?;
-    let below_stops = match &destination {
-        Some(release) if !request.ids.is_empty() => authored(caller, &to_at, release).await?,
-        _ => None,
-    };
-    let version = destination.map_or(0, |release| release.version);
-    let compare = move || {
-        compare::compare(&from, &to, below_stops.as_ref().unwrap_or(&to), &request.ids, request.active)
-    };
-    let mut response = caller.access().objects.work(compare).await??;
-    response.source_version = source.version;
-    response.destination_version = version;
-    response.format = source.format.to_string();
-    response.freshness = Some(freshness);
     Ok(response)
 }
 

@@ -48,6 +48,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     write,
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
+    rule_members: &["variants", "defaultVariant", "targeting"],
     seed: |_, result| vec![Split::read(result).and_then(|split| split.seed)],
     segment,
     code,
@@ -294,7 +295,7 @@ fn write_chain(writing: &Writing<'_>) -> Option<String> {
         let keeps_rest = new.otherwise == old.otherwise || pair.new.rest() == 0.0;
         let result = match link {
             Some(link) if pair.keeps_result() && keeps_rest => link.result.text().to_owned(),
-            _ => write_result(writing, pair.new, link.and_then(|link| Split::read(link.result))),
+            _ => write_result(writing, pair.new, pair.old.and_then(|old| Split::read(Node::of(&old.source)))),
         };
         let is_end = position + 1 == writing.rules.len() && pair.new.conditions.is_empty();
         if !is_end || !result.starts_with('{') {
@@ -377,7 +378,7 @@ fn adopt(of_type: Type, copy: Node<'_>, stored: Node<'_>, pairs: &[Option<usize>
         [copy, stored].map(|it| it.member("metadata").unwrap_or(Node::of("{}")));
     let metadata = set(metadata.text(), as_in(stored_metadata, &["flagSetId"]));
     let mut members = as_in(stored, &["state", "key"]);
-    members.push(("targeting", stopped_as(stored, targeting)));
+    members.push(("targeting", targeting));
     members.push(("metadata", Some(metadata).filter(|it| !Node::of(it).is_empty())));
     set(copy.text(), members)
 }

@@ -58,6 +58,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     write,
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
+    rule_members: &["rules", "defaultValue"],
     seed: |spec, rule| vec![spec.member("salt"), salt_of(rule), rule.member("idType")],
     segment,
     code,
@@ -343,7 +344,9 @@ fn adopt(_: Type, copy: Node<'_>, stored: Node<'_>, pairs: &[Option<usize>]) -> 
             let shared = stored_rules.iter().filter(is_partial).find_map(|it| salt_by(*it, &unit));
             return set(rule.text(), shared.map(|salt| ("salt", Some(salt.text().to_owned()))));
         };
-        let mut members = as_in(*old, &["name", "id", "salt"]);
+        let mut members = as_in(*old, &["name", "id"]);
+        // Spelt out, because a copied rule can get another id later.
+        members.push(("salt", salt_of(*old).map(|salt| salt.text().to_owned())));
         members.push(("conditions", Some(conditions::adopt(rule, *old))));
         set(rule.text(), members)
     });

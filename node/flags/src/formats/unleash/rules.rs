@@ -47,6 +47,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     write,
     renumber,
     adopt,
+    rule_members: &[STRATEGIES, CONSTRAINTS],
     seed: |_, strategy| {
         let parameter = |key| strategy.member(PARAMETERS)?.member(key);
         vec![strategy.member("name"), parameter("groupId"), parameter("stickiness")]

@@ -1,4 +1,4 @@
-//! A take-back or a change by hand refuses the old file, wherever a stop of its flag begins and ends.
+//! A take-back or a change by hand holds against the old file, wherever a stop of its flag begins and ends.
 
 use std::sync::Arc;
 
@@ -76,8 +76,12 @@ fn sequence(random: &mut Rng) -> Option<Result<(), String>> {
     if resumes {
         environment.resume(flag)?;
     }
-    let breach = if environment.clone().replace(origin, bad.clone(), 0).is_some() {
-        "the old file passes"
+    let mut applied = environment.clone();
+    let merges = origin == Origin::Apply && !rolls_back;
+    let breach = if applied.replace(origin, bad.clone(), 0).is_some() != merges {
+        "the old file is judged wrongly"
+    } else if !changed_ids(environment.served(), applied.served()).is_empty() {
+        "the old file undoes the edit"
     } else if environment.clone().replace(origin, good.clone(), 0).is_none() {
         "the corrected file is refused"
     } else {

@@ -91,8 +91,7 @@ fn edit_that_stops_and_copy_of_a_new_flag_give_the_value_of_a_stop() {
             let Ok(Some(stop)) = Stop::new(&old, &flag.id, None) else { continue };
             let json = Bytes::from(old.text(flag));
             let edit = Rewording { content: Content::Text(json.clone()), active: Some(false) };
-            let copy = ["true", "false"]
-                .contains(&&*stop.value.json)
+            let copy = (format != Format::Flagd && ["true", "false"].contains(&&*stop.value.json))
                 .then(|| Change::Put(stops::stopped(&flag.id, json)));
             for change in [Change::Reword(edit)].into_iter().chain(copy) {
                 let new = old.edited(edits::edit(&old, &[(flag.id.clone(), change)]).unwrap()).unwrap();
@@ -392,9 +391,9 @@ fn change(
             reword(Content::Rules(Box::new(flag)))
         }
         Form::Copy => {
-            let (_, text) =
-                rules::copy(other, own, std::slice::from_ref(id)).ok()?.changes.into_iter().next()?;
-            reword(Content::Text(rules::with_booleans_of(own, id, text).ok()?))
+            let (ids, audience) = (std::slice::from_ref(id), rules::Audience::OfDestination);
+            let copied = rules::copy(other, own, ids, &Default::default(), audience).ok()?;
+            reword(Content::Text(copied.changes.into_iter().next()?.1))
         }
         Form::Disable => Change::Switch(false),
         Form::Delete => Change::Delete,

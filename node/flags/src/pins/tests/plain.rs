@@ -10,7 +10,7 @@ use super::*;
 use crate::edits::{Change, edit};
 use crate::mitigation::Compass;
 use crate::objects::{Id, SAFE_VALUE};
-use crate::rules;
+use crate::rules::{self, copy::booleans::with_booleans_of};
 
 const TWINS: &str =
     r#"{"l":[{"name":"a","os":"ios","enabled":true},{"name":"a","os":"web","enabled":true}]}"#;
@@ -133,10 +133,10 @@ fn copy_switches_nothing_on_and_invents_no_member() {
         let from = index(&document(Format::Json, &mut random));
         let to = index(&document(Format::Json, &mut random).replace("true", "false"));
         for flag in from.objects().iter().flat_map(|entry| from.nested_in(&entry.id).chain([entry])) {
-            let copied = rules::copy(&from, &to, std::slice::from_ref(&flag.id)).unwrap_or_default();
+            let (ids, audience) = (std::slice::from_ref(&flag.id), rules::Audience::OfDestination);
+            let copied = rules::copy(&from, &to, ids, &Default::default(), audience).unwrap_or_default();
             for (id, copy) in copied.changes {
-                let Ok(put) = rules::with_booleans_of(&to, &id, copy).map(Change::Put) else { continue };
-                let new = to.edited(edit(&to, &[(id, put)]).unwrap()).unwrap();
+                let new = to.edited(edit(&to, &[(id, Change::Put(copy))]).unwrap()).unwrap();
                 let story = format!("{} from {} to {} gives {}", flag.id, text(&from), text(&to), text(&new));
                 assert!(new.objects().iter().all(|entry| !entry.id.contains('.')), "{story}");
                 let new = json(text(&new));
@@ -159,7 +159,7 @@ fn copy_into_an_entry_invents_no_false() {
         for entry in
             from.objects().iter().filter(|entry| entry.enabled.is_none() || to.get(&entry.id).is_some())
         {
-            let Ok(copy) = rules::with_booleans_of(&to, &entry.id, from.text(entry).into()) else { continue };
+            let Ok(copy) = with_booleans_of(&to, &entry.id, from.text(entry).into()) else { continue };
             accepted += 1;
             assert!(!str::from_utf8(&copy).unwrap().contains("false"), "{copy:?} into {}", text(&to));
         }
@@ -177,7 +177,7 @@ fn copy_takes_a_new_true_only_where_it_knows_the_flag() {
         ("entry/db", r#"{"a":{"enabled":true,"meridianSafeValue":false}}"#, r#""enabled":false"#),
         ("entry/new", r#"{"enabled":true,"tls":true}"#, r#"{"enabled":false,"tls":true}"#),
     ] {
-        let said = match rules::with_booleans_of(&to, id, source.into()) {
+        let said = match with_booleans_of(&to, id, source.into()) {
             Ok(copy) => str::from_utf8(&copy).unwrap().to_owned(),
             Err(refused) => refused.to_string(),
         };

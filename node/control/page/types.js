@@ -159,6 +159,7 @@
  * @property {string} id
  * @property {string} [stored_id] Set if `id` is that of a draft.
  * @property {string} effect
+ * @property {string} [description]
  * @property {string} before
  * @property {string} after
  * @property {{before: string, after: string}} [elsewhere] In the regions that the rollout has not reached.
@@ -186,8 +187,8 @@
  */
 
 /**
- * @typedef {Release & {change: string, action?: string, is_staged?: boolean, operator_message: string, reason?: string, origin?: string, before?: string, after?: string, previous_version?: number}} Entry
- * @typedef {Entry & {environment: string, objects: {id: string, change: string}[], descriptions?: string[], changed_total?: number}} Activity
+ * @typedef {Release & {change: string, action?: string, is_staged?: boolean, operator_message: string, reason?: string, origin?: string, descriptions?: string[], previous_version?: number}} Entry
+ * @typedef {Entry & {environment: string, objects: {id: string, change: string}[], changed_total?: number}} Activity
  * @typedef {{entries: Entry[], next_before: number | null, oldest_version: number}} History
  */
 

@@ -1,6 +1,8 @@
-//! The one description of a change, for dry runs, answers, histories and messages: `checkout: 10 % → 50 %`.
+//! The one description of a change, for its author, its approver, histories and messages: `checkout: 10 % → 50 %`.
 //!
 //! It is derived from the documents for each reader and never stored, because a config can hold a secret.
+
+use std::collections::BTreeSet;
 
 use meridian_model::Shown;
 use meridian_model::facts::{Action, ObjectEdit};
@@ -8,60 +10,29 @@ use meridian_model::facts::{Action, ObjectEdit};
 pub use crate::objects::Values;
 use crate::objects::{Index, REST, changed_members, edit_between, short_value};
 use crate::rule_model::grammar::is_numbered;
-use crate::rules::{self, BeforeAfter};
+use crate::rules;
 
-const LONG_SUMMARIES_BYTES: usize = 200;
-const FEW_FIELDS_BYTES: usize = 80;
+/// An answer can have a thousand descriptions, and must fit into a message.
+const MAX_CHANGES_BYTES: usize = 2_000;
 
-/// Describes an object that differs between the documents. Blocks.
+/// Further flags that a change reaches are only counted.
+const MAX_REACHED: usize = 10;
+
+/// Describes an object that differs between the documents: what has changed, and which other flags that reaches. Blocks.
 pub fn describe(old: &Index, new: &Index, id: &str, action: Option<Action>, values: Values) -> String {
     if new.format().is_opaque() && id == REST {
         return "the text changed".to_owned();
     }
-    let edit = edit_between(old, new, id);
-    let json = |index: &Index| match values {
-        Values::Shown => Some(short_value(index.source(index.get(id)?))),
-        Values::Hidden => None,
+    let mut changes = rules::difference(old, new, id, action, values);
+    if changes.is_empty() {
+        changes.extend(change_of_json(old, new, id, action, values));
+    }
+    let text = if changes.is_empty() {
+        outline(id, edit_between(old, new, id), action)
+    } else {
+        format!("{}: {}", name(id), joined(&changes))
     };
-    let what = match (edit, rules::audience(old, id, values), rules::audience(new, id, values)) {
-        (ObjectEdit::Deleted, Some(before), _) => format!("{before} → deleted"),
-        (ObjectEdit::Deleted, None, _) if let Some(before) = json(old) => format!("{before} → deleted"),
-        (_, Some(before), Some(after)) if let Some(action) = action => {
-            format!("{}, {before} → {after}", action.as_str())
-        }
-        // Plain JSON has no rules, and a stop can also switch a flag on.
-        (ObjectEdit::On, ..) if let Some(action) = action => format!("{}, now on", action.as_str()),
-        (ObjectEdit::Off, ..) if let Some(action) = action => format!("{}, now off", action.as_str()),
-        _ if action.is_some() => return outline(id, edit, action),
-        (ObjectEdit::Added, _, Some(after)) if rules::is_on_or_off(new, id) => format!("added for {after}"),
-        (ObjectEdit::Added, _, Some(after)) if values == Values::Shown => format!("added, {after}"),
-        (ObjectEdit::Added, _, None) if let Some(after) = json(new) => format!("added, {after}"),
-        (ObjectEdit::On, Some(before), Some(after)) if before != after => format!("{before} → {after} (on)"),
-        // One small value would be hard to find in two long summaries.
-        (ObjectEdit::Set, Some(before), Some(after))
-            if values == Values::Shown
-                && before != after
-                && before.len() + after.len() > LONG_SUMMARIES_BYTES
-                && let Some(members) = changed_members(old, new, id, values)
-                && members.len() <= FEW_FIELDS_BYTES =>
-        {
-            members
-        }
-        (_, Some(before), Some(after)) if before != after => format!("{before} → {after}"),
-        (ObjectEdit::Set, Some(_), Some(_)) if let Some(change) = finer_change(old, new, id, values) => {
-            change
-        }
-        (ObjectEdit::Set, ..) if let Some(members) = changed_members(old, new, id, values) => members,
-        // Other fields may have changed beside the switch.
-        (ObjectEdit::On | ObjectEdit::Off, None, None)
-            if values == Values::Shown
-                && let Some(members) = changed_members(old, new, id, values) =>
-        {
-            members
-        }
-        _ => return outline(id, edit, None),
-    };
-    format!("{}: {what}", name(id))
+    text + &reached(new, id)
 }
 
 /// As much of the description as needs no document.
@@ -77,18 +48,55 @@ pub fn outline(id: &str, edit: ObjectEdit, action: Option<Action>) -> String {
     format!("{}: {what}", name(id))
 }
 
-/// Describes a change of rules that a summary hides, because they are long, or because the flag stays off or stopped.
-fn finer_change(old: &Index, new: &Index, id: &str, values: Values) -> Option<String> {
-    if values == Values::Shown
-        && let Some(BeforeAfter { before: Some(before), after: Some(after) }) =
-            rules::before_and_after(old, new, id)
-        && before != after
-    {
-        return Some(format!("{before} → {after}"));
+/// For an object without rules, and for a change that its rules do not show.
+fn change_of_json(
+    old: &Index,
+    new: &Index,
+    id: &str,
+    action: Option<Action>,
+    values: Values,
+) -> Option<String> {
+    let is_shown = values == Values::Shown;
+    let json = |index: &Index| index.get(id).filter(|_| is_shown).map(|it| short_value(index.source(it)));
+    let fields = || changed_members(old, new, id, values);
+    match (edit_between(old, new, id), action.map(Action::as_str)) {
+        (ObjectEdit::Deleted, _) => Some(format!("{} → deleted", json(old)?)),
+        (ObjectEdit::Added, None) => Some(format!("added, {}", json(new)?)),
+        // A stop can also switch a flag on.
+        (ObjectEdit::On, Some(action)) => Some(format!("{action}, now on")),
+        (ObjectEdit::Off, Some(action)) => Some(format!("{action}, now off")),
+        (ObjectEdit::Set, Some(action)) if is_shown => Some(format!("{action}, {}", fields()?)),
+        (ObjectEdit::Set, None) => fields(),
+        // Other fields may have changed beside the switch.
+        (ObjectEdit::On | ObjectEdit::Off, None) if is_shown => fields(),
+        (ObjectEdit::Added | ObjectEdit::Set | ObjectEdit::On | ObjectEdit::Off, _) => None,
     }
-    let before = rules::dormant_audience(old, id, values)?;
-    let after = rules::dormant_audience(new, id, values)?;
-    (before != after).then(|| format!("{before} → {after} (once its rules apply)"))
+}
+
+/// As many changes as fit, and the number of the others.
+fn joined(changes: &[String]) -> String {
+    let mut text = String::new();
+    for (position, change) in changes.iter().enumerate() {
+        if position > 0 && text.len() + change.len() > MAX_CHANGES_BYTES {
+            return format!("{text}; and {} more", changes.len() - position);
+        }
+        let end = change.floor_char_boundary(MAX_CHANGES_BYTES);
+        text.extend([if position > 0 { "; " } else { "" }, &change[..end]]);
+        text.extend((end < change.len()).then_some('…'));
+    }
+    text
+}
+
+/// The flags whose results depend on an object, directly or not, as the end of a description.
+fn reached(index: &Index, id: &str) -> String {
+    let references = index.indirectly_to(&[id], |reference| reference.connection.follows());
+    let ids: BTreeSet<_> = references.iter().map(|it| &*it.from).filter(|from| *from != id).collect();
+    let named = ids.iter().take(MAX_REACHED).map(|id| name(id)).collect::<Vec<_>>().join(", ");
+    match ids.len() {
+        0 => String::new(),
+        1..=MAX_REACHED => format!("; also reaches {named}"),
+        count => format!("; also reaches {named} and {} more", count - MAX_REACHED),
+    }
 }
 
 /// A segment of Unleash keeps its type, because its name is a number.

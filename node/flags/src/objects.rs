@@ -25,7 +25,7 @@ pub use graph::{Connection, Id, REST, Type};
 pub use index::Index;
 pub use nested::why_no_flag;
 pub use stop::SafeValue;
-pub(crate) use value::changed_members;
+pub(crate) use value::words::{changed_json, changed_members, distinctions};
 pub use value::{
     ObjectValue, Values, changed_ids, changed_values, differs_in_value, edit_between, has_other_form,
     short_value, with_change,

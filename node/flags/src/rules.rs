@@ -8,6 +8,7 @@ mod borders;
 mod check;
 mod contradictions;
 pub(crate) mod copy;
+mod difference;
 mod named_users;
 mod resolve;
 mod split;
@@ -21,6 +22,7 @@ use serde::Serialize;
 pub use adjust::Adjustment;
 pub use check::{Problem, Refused};
 pub use copy::{Audience, Copied, OwnRules, Remark, RemarkKind, alike, copy, counterpart};
+pub(crate) use difference::difference;
 pub use split::TypedPart;
 pub use values::Typed;
 pub(crate) use warnings::warnings;
@@ -33,13 +35,10 @@ use words::Words;
 use crate::formats::{dialect, stopping};
 use crate::json::Node;
 use crate::json::text::Layout;
-use crate::objects::Values;
 use crate::objects::{self, Id, Index, ObjectError, SAFE_VALUE, Type, stop};
 use crate::rule_model::grammar::{self, Grammar, Source, Writing};
 use crate::rule_model::vocabulary::Vocabulary;
-use crate::rule_model::{
-    Abilities, Condition, Flag, Kind, Reach, Rule, State, Test, ValueType, Variant, countries,
-};
+use crate::rule_model::{Abilities, Condition, Flag, Kind, Reach, Rule, State, Test, ValueType, Variant};
 use crate::stops::{self, without_record};
 
 /// The shared conditions that [`brief`] reads for one object. Thousands of objects may share a long one.
@@ -152,41 +151,10 @@ pub fn before_and_after(old: &Index, new: &Index, id: &str) -> Option<BeforeAfte
     (before.is_some() || after.is_some()).then_some(BeforeAfter { before, after })
 }
 
-/// Whether an object has rules, and no other values than on and off.
-pub(crate) fn is_on_or_off(index: &Index, id: &str) -> bool {
-    stored(index, id).is_some_and(|flag| flag.value_type == ValueType::Boolean)
-}
-
-/// Which users get what from an object.
-pub(crate) fn audience(index: &Index, id: &str, values: Values) -> Option<String> {
-    audience_of(index, stored(index, id)?, values)
-}
-
-/// The [`audience`] that the rules of a flag give once it is on. `None` for a flag that is on.
-pub(crate) fn dormant_audience(index: &Index, id: &str, values: Values) -> Option<String> {
-    let flag = stored(index, id).filter(|flag| flag.state != State::Active)?;
-    audience_of(index, Flag { state: State::Active, ..flag }, values)
-}
-
 /// Whom the rules of a flag reach once it is on. `None` for a flag that is on.
 pub(crate) fn dormant_reach(index: &Index, id: &str) -> Option<Reach> {
     let flag = stored(index, id).filter(|flag| flag.state != State::Active)?;
     Words::short(index, dialect(index.format()).rules?, &Flag { state: State::Active, ..flag }).summary().1
-}
-
-fn audience_of(index: &Index, mut flag: Flag, values: Values) -> Option<String> {
-    if values == Values::Shown {
-        return Some(Words::short(index, dialect(index.format()).rules?, &flag).summary().0);
-    }
-    for condition in flag.rules.iter_mut().flat_map(|rule| &mut rule.conditions) {
-        condition.sentence.clear();
-        if let Test::Attribute { attribute, values, .. } = &mut condition.test
-            && attribute.as_str() != countries::ATTRIBUTE
-        {
-            *values = vec!["...".to_owned()];
-        }
-    }
-    Some(Words::short(index, dialect(index.format()).rules?, &flag).without_values().summary().0)
 }
 
 /// A new flag or segment for [`write`]. It is active, and has no rules.

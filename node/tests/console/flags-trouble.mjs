@@ -17,7 +17,7 @@ export async function testTrouble(tools) {
   const refunds = flag({ targeting: { if: [{ $ref: "staff" }, "on", "off"] } });
   await put("web/staging", "flagd", JSON.stringify({ flags: { ...flags, refunds }, $evaluators: { staff: STAFF } }));
   const tab = await newTab(await tokenOf("cy", "web"));
-  for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, plainJson]) await test({ ...tools, ...tab });
+  for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, plainJson, statsigSegment]) await test({ ...tools, ...tab });
   await tab.page.close();
   await promotion(tools);
 }
@@ -126,7 +126,7 @@ async function copies({ page, meridian, step, open, control, press, sees, publis
   await open("web/staging", { id: "evaluator/staff" });
   await control("textbox", /^Values?$/).fill("@example.org");
   await press("Review and publish");
-  await sees("This also changes 1 flag");
+  await sees("; also reaches ");
   await publish(3);
 
   step("a new segment and a new text flag that uses it are published together");
@@ -451,4 +451,18 @@ async function plainJson({ page, meridian, put, step, open, control, press, sees
   assert.equal(requests, 1);
   assert.equal((await meridian("get", "web/settings")).trim(), original.replace('"mb":5', '"mb":6'));
   await page.locator("#draft").waitFor({ state: "hidden" });
+}
+
+async function statsigSegment({ page, meridian, step, open, control, press, sees }) {
+  step("a new Statsig segment has a preview, and a user can be tried with it");
+  await meridian("env", "create", "web/gates");
+  await meridian("flag", "create", "web/gates", "cart", "--format", "statsig");
+  await open("web/gates", { role: "segment" });
+  await press("New segment");
+  await control("textbox", "Name").fill("beta");
+  await press("Create segment");
+  await control("textbox", "Values").fill("u-1");
+  await sees("u-1", page.locator(".effect .after"));
+  await control("textbox", "User id").fill("u-1");
+  await control("group", "With your changes").waitFor();
 }

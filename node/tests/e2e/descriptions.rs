@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use crate::support::Fixture;
+use crate::support::{Fixture, until};
 
 fn flags() -> String {
     let switch = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
@@ -52,6 +52,36 @@ fn all_places_say_stopped_resumed_and_the_percentage() {
     let all = messages(&at).join("\n");
     assert!(all.contains("rolled back; banner"), "{all}");
     assert!(["4711", "90210", "publish"].iter().all(|word| !all.contains(word)), "{all}");
+}
+
+#[test]
+fn author_approver_and_history_read_the_same_difference() {
+    let at = Fixture::empty("described-requests");
+    let storage = |keep_days| json!({"bucket": "orders-eu", "compress": true, "keep_days": keep_days});
+    at.run(&format!("flag create ENV storage --format flagd --value {}", storage(365))).ok();
+    at.run("segment create ENV pilots --when id=acme").ok();
+    at.run("flag create ENV search --segment pilots").ok();
+    at.run("flag stop ENV search").ok();
+    at.run("env set ENV --approvals on --accept-unknown-values").ok();
+    let author = at.operator("described-author --role publisher --project described-requests");
+    for (line, description) in [
+        ("flag resume ENV search", "search: resumed, nobody (off) → everybody in segment pilots"),
+        ("flag value ENV storage 47 --field keep_days", "storage: keep_days 365 → 47"),
+        (
+            "flag allow ENV pilots initech",
+            "pilots: everybody whose targetingKey is acme → everybody whose targetingKey is acme or initech; also reaches search",
+        ),
+    ] {
+        author.run(&format!("{line} --queue")).says(&[description]);
+        let number = at.admin.json("queue list ENV")["queue"][0]["number"].take();
+        let shown = at.run(&format!("queue show ENV {number}")).says(&[description]);
+        assert!(!shown.contains("value-"), "{shown}");
+        at.run(&format!("queue approve ENV {number}")).ok();
+        until("the history has it", || at.run("history ENV --limit 1").ok().contains(description));
+    }
+    let all = messages(&at).join("\n");
+    assert!(all.contains("storage: keep_days changed") && all.contains("; also reaches search"), "{all}");
+    assert!(["365 ", "orders-eu", "acme", "initech", "value-"].iter().all(|it| !all.contains(it)), "{all}");
 }
 
 #[test]

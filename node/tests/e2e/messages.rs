@@ -69,7 +69,7 @@ fn message_holds_no_value() {
             .ok();
     }
     let said = at.run("audit tail --project no-values --output json").says(&[
-        "api: variants.key changed",
+        "api: the value changed",
         "staff: added for everybody whose email is ...",
         "db: password changed, key: changed",
     ]);

@@ -117,7 +117,7 @@ fn resume_serves_the_last_publish_on_off_or_absent() {
 
     stop();
     cart(true.into());
-    team.bob.run("flag resume ENV cart").says(&["before: false", "after:  true"]);
+    team.bob.run("flag resume ENV cart").says(&["cart: resumed, now on"]);
 
     stop();
     cart(Value::Null);

@@ -155,7 +155,7 @@ async function checked(environment, kind, typed, abilities) {
     reason: "a preview",
   });
   const { id: stored, rules: model } = changed.find(({ rules }) => rules) ?? changed[0];
-  const isUnnumbered = kind === "segment" && !stored.endsWith(`/${name}`);
+  const isUnnumbered = /^segment\/\d+$/.test(stored);
   const id = isUnnumbered ? UNNUMBERED + name : stored;
   // The node would give two new segments of one request the same number.
   const takesNumber = (/** @type {Change} */ other) => other.id.startsWith(UNNUMBERED) || isNumbered(other);

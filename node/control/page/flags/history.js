@@ -3,7 +3,7 @@
 import { ask } from "../api.js";
 import { person } from "../words.js";
 import { stopOf } from "./changes.js";
-import { button, failure, h, icon, moment, nameOf, oneAtATime, redraw, tag } from "../html.js";
+import { button, failure, h, moment, nameOf, oneAtATime, redraw, tag } from "../html.js";
 import { changedLines, folded } from "./lines.js";
 import { difference } from "./report.js";
 import { openReview } from "./review.js";
@@ -107,7 +107,7 @@ export async function historyTab(page, subject) {
 /** @type {(page: Page, subject: Subject, entry: Entry, isNewest: boolean) => HTMLElement} */
 function item(page, { id, object, found }, entry, isNewest) {
   const { environment, watch } = page;
-  const { version, previous_version: previous, before, after, change } = entry;
+  const { version, previous_version: previous, descriptions, change } = entry;
   const name = object?.name ?? nameOf(id);
   /** @type {(label: string, title: string, to: number) => HTMLElement} */
   const restore = (label, title, to) => {
@@ -135,10 +135,7 @@ function item(page, { id, object, found }, entry, isNewest) {
   );
   const isStop = stopOf(found?.pins)?.version === version;
   const mark = CHANGES[isStop ? "stopped" : (entry.action ?? change)];
-  const words =
-    before && after && before !== after
-      ? [h("bdi", { class: "empty" }, before), icon("arrow"), h("span", { class: "unseen" }, "became"), h("bdi", {}, after)]
-      : [h("bdi", {}, after || (mark ? "" : "Changed"))];
+  const words = h("bdi", {}, descriptions?.[0] ?? (mark ? "" : "Changed"));
   const why = entry.reason || entry.operator_message;
   const resume = () =>
     openReview(page, {

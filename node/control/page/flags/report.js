@@ -14,6 +14,9 @@ import { changedLines } from "./lines.js";
 /** Keeps the page responsive after a very large edit. */
 const MAX_DIFF_LINES = 5_000;
 
+/** A description names so many of the flags that a change reaches. */
+const MAX_DESCRIBED_DEPENDENTS = 10;
+
 /** Whether the regions that the rollout has not reached will get something else than the others.
  * @type {(outcome: Outcome) => boolean} */
 export const isPartial = ({ changed, warnings }) =>
@@ -62,7 +65,7 @@ export const card = (name, marks, tool, ...content) =>
  * @param {{tool: Child, choice: Child, isStopped: boolean}} parts
  */
 export function changedCard(changed, change, pins, { tool, choice, isStopped }) {
-  const { id, effect, before, after, elsewhere, switch: flip, dependents, dependents_total: total } = changed;
+  const { id, effect, description, before, after, elsewhere, switch: flip, dependents, dependents_total: total } = changed;
   const stop = flip === "on" && !change?.resume && pins.find((pin) => pin.id === id && pin.cause === "off");
   const isDeleted = change?.edit?.kind === "delete";
   const marks = [
@@ -88,13 +91,14 @@ export function changedCard(changed, change, pins, { tool, choice, isStopped }) 
     marks,
     tool,
     choice,
+    h("p", {}, h("bdi", {}, description || sentence(effect))),
     elsewhere && h("b", {}, "In the regions that the rollout has reached"),
-    before || after ? beforeAndAfter(before || "does not exist", after || "does not exist") : h("p", {}, sentence(effect)),
+    (elsewhere || before !== after) && beforeAndAfter(before || "does not exist", after || "does not exist"),
     elsewhere && h("b", {}, "In the other regions"),
     elsewhere && beforeAndAfter(elsewhere.before || "does not exist", elsewhere.after || "does not exist"),
-    before && before === after && h("small", {}, "These words stay the same. The difference below shows what changes."),
     change?.edit && "note" in change.edit && change.edit.note && h("small", { class: "odd" }, change.edit.note),
-    total > 0 && h("details", { open: total <= 5 }, h("summary", {}, `This also changes ${several(total, "flag")}`), h("p", {}, reached)),
+    total > MAX_DESCRIBED_DEPENDENTS &&
+      h("details", {}, h("summary", {}, `This also changes ${several(total, "flag")}`), h("p", {}, reached)),
     tick && h("div", { class: "notice" }, tick),
   );
 }

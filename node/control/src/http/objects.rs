@@ -129,6 +129,7 @@ async fn history(call: Call) -> Result<Response, Status> {
     asked.before_version = query.parse("before")?.unwrap_or(0);
     asked.limit = query.parse("limit")?.unwrap_or(0);
     asked.with_words = true;
+    asked.with_descriptions = !asked.object.is_empty();
     query.finish("id, before or limit")?;
     let page = session.call(AdminV2::history, asked).await?;
     let answer = move || {

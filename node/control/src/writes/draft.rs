@@ -171,12 +171,13 @@ impl Draft {
         let deadline = Instant::now() + WORDS_TIMEOUT;
         let explained = self.changed.iter().enumerate().map(|(position, Changed { id, .. })| {
             let mut consequence = Consequence::default();
-            let Edited { old, new, new_authored, .. } = self.edited(id);
+            let edited @ Edited { old, new, new_authored, .. } = self.edited(id);
             edit_between(old, new, id).as_str().clone_into(&mut consequence.change);
             if position >= MAX_EXPLAINED || position > 0 && Instant::now() > deadline {
                 return consequence;
             }
-            consequence.description = describe(old, new, id, None, Values::Shown);
+            let (before, after) = edited.sides(id).unwrap_or((old, new));
+            consequence.description = describe(before, after, id, None, Values::Shown);
             let words = |edited: &Edited| words::before_and_after(&edited.old, &edited.new, id);
             let here = words(&self.newest);
             if has_two_groups

@@ -1,6 +1,8 @@
 //! Compares objects by their values, field by field. Layout and the ids of conditions do not count.
 //! The order of keys counts only in plain JSON, whose readers may take the first match.
 
+pub(super) mod words;
+
 use std::borrow::Cow;
 use std::collections::BTreeMap;
 
@@ -9,7 +11,7 @@ use meridian_model::ids::Digest;
 use meridian_model::pin::{Field, ValueHash};
 use meridian_model::{Format, Shown};
 
-use super::{Id, Index, STOP_RECORD, Type};
+use super::{Id, Index, Type};
 use crate::json::text::{Layout, canonical, canonical_at, in_order, rewrite, set_field};
 use crate::json::{Kind, Node};
 
@@ -27,8 +29,8 @@ const MAX_SHOWN_BYTES: usize = 120;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Values {
     Shown,
-    /// For a chat. Each value other than true and false is called by the name of its variant, and of the values in
-    /// conditions only countries appear.
+    /// For a chat. Each value other than true and false is called by the name that a person gave its variant, and of the
+    /// values in conditions only countries appear.
     Hidden,
 }
 
@@ -181,47 +183,6 @@ pub fn changed_values(old: &Index, new: &Index, id: &str) -> [String; 2] {
     }
     let more = (count > MAX_FIELDS).then(|| format!("{} more", count - MAX_FIELDS));
     sides.map(|side| side.into_iter().chain(more.clone()).collect::<Vec<_>>().join(", "))
-}
-
-/// The first fields that differ: `timeout 800 → 900`, or without values `timeout changed`. `None` if nothing can be named.
-pub(crate) fn changed_members(old: &Index, new: &Index, id: &str, values: Values) -> Option<String> {
-    const MAX_NAMED: usize = 3;
-    let is_shown = values == Values::Shown;
-    let [before, after] = [old, new].map(|index| ObjectValue::of(index, id));
-    let mut named = Vec::new();
-    let mut others = 0;
-    visit([before.root(), after.root(), None], &mut Vec::new(), &mut |path, [was, is, _]| {
-        let name = Shown(&path.join(".")).to_string();
-        let change = || {
-            let [was, is] = [was, is].map(|value| value.map_or("absent", Node::text));
-            let [was, is] = from_first_difference(was, is);
-            format!("{was} → {is}")
-        };
-        match path {
-            [first, ..] if first == STOP_RECORD => {}
-            _ if named.len() == MAX_NAMED => others += 1,
-            [] if is_shown => named.push(change()),
-            [] => {}
-            _ if is_shown => named.push(format!("{name} {}", change())),
-            _ => named.push(name),
-        }
-    });
-    let more = if others > 0 { format!(" and {others} more") } else { String::new() };
-    let verb = if is_shown { "" } else { " changed" };
-    (!named.is_empty()).then(|| named.join(", ") + &more + verb)
-}
-
-/// Shortens two values so that the place in which they differ still shows.
-fn from_first_difference(old: &str, new: &str) -> [String; 2] {
-    const CONTEXT_BYTES: usize = 30;
-    let common = old.bytes().zip(new.bytes()).take_while(|(old, new)| old == new).count();
-    let start = if common + CONTEXT_BYTES > MAX_SHOWN_BYTES { common - CONTEXT_BYTES } else { 0 };
-    let start = old.floor_char_boundary(start);
-    [old, new].map(|text| {
-        let end = text.floor_char_boundary(start + MAX_SHOWN_BYTES);
-        let [before, after] = [start > 0, end < text.len()].map(|is_cut| if is_cut { "…" } else { "" });
-        format!("{before}{}{after}", &text[start..end])
-    })
 }
 
 /// What a release did to an object that differs between the two documents.

@@ -3,14 +3,16 @@
 //! A summary lists the rules in their order. `; else` joins them where the first rule that fits decides, and `; also`
 //! where users outside of a share go on to the next rule.
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 
 use meridian_model::Shown;
 
+use super::values::UNNAMED;
 use crate::json::Node;
 use crate::json::path::Quoted;
 use crate::json::text::canonical;
-use crate::objects::Index;
+use crate::objects::stop::ADDED_VARIANT;
+use crate::objects::{Index, Values};
 use crate::rule_model::grammar::{Grammar, MAX_VALUE_BYTES, is_numbered, word};
 use crate::rule_model::{
     Case, Condition, Flag, Kind, Operator, Reach, Rule, State, Takes, Test, ValueType, WeightedVariant,
@@ -57,6 +59,10 @@ pub(super) fn fill(index: &Index, grammar: &Grammar, flag: &mut Flag) {
     *flag = Flag { rules, summary, reach, otherwise_sentence, ..std::mem::take(flag) };
 }
 
+/// The words for long values, by the names of their variants.
+pub(super) type Labels = HashMap<String, String>;
+
+#[derive(Clone, Copy)]
 pub(super) struct Words<'a> {
     index: &'a Index,
     grammar: &'a Grammar,
@@ -64,26 +70,35 @@ pub(super) struct Words<'a> {
     /// Whether the words must fit into a row of a list.
     is_short: bool,
     hides_values: bool,
+    labels: Option<&'a Labels>,
 }
 
 impl<'a> Words<'a> {
     pub(super) fn short(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
-        Self { index, grammar, flag, is_short: true, hides_values: false }
+        Self { index, grammar, flag, is_short: true, hides_values: false, labels: None }
     }
 
     pub(super) fn long(index: &'a Index, grammar: &'a Grammar, flag: &'a Flag) -> Self {
-        Self { index, grammar, flag, is_short: false, hides_values: false }
+        Self { index, grammar, flag, is_short: false, hides_values: false, labels: None }
     }
 
-    /// For words that reach a chat, where the values of a config do not belong.
-    pub(super) fn without_values(self) -> Self {
-        Self { hides_values: true, ..self }
+    /// For the description of a change.
+    pub(super) fn describing(self, labels: &'a Labels, values: Values) -> Self {
+        Self { hides_values: values == Values::Hidden, labels: Some(labels), ..self }
+    }
+
+    pub(super) fn shortened(self) -> Self {
+        Self { is_short: true, ..self }
     }
 
     /// Which users get what, with the switch considered.
     pub(super) fn summary(&self) -> (String, Option<Reach>) {
+        self.summary_in(self.flag.state)
+    }
+
+    pub(super) fn summary_in(&self, state: State) -> (String, Option<Reach>) {
         let (flag, facts) = (self.flag, &self.flag.facts);
-        let is_active = flag.state == State::Active;
+        let is_active = state == State::Active;
         let otherwise = if is_active { &flag.otherwise } else { &facts.while_inactive }.as_deref();
         let mut rules = Vec::new();
         for rule in
@@ -114,9 +129,9 @@ impl<'a> Words<'a> {
             text += &format!(", with {}", self.variants(rule));
         }
         if !is_active {
-            let is_launched = flag.state == State::Off && self.is_on(otherwise) == Some(true);
+            let is_launched = state == State::Off && self.is_on(otherwise) == Some(true);
             // Only a pin can tell that a flag is stopped.
-            text += match flag.state {
+            text += match state {
                 _ if otherwise.is_none() || is_launched => " (disabled)",
                 State::Stopped if self.is_on(otherwise) != Some(false) => " (forced)",
                 _ => " (off)",
@@ -129,14 +144,27 @@ impl<'a> Words<'a> {
         (text, reach)
     }
 
+    /// One rule as a summary has it.
+    pub(super) fn phrase(&self, rule: &Rule) -> String {
+        let otherwise = self.flag.otherwise.as_deref();
+        let text = match self.is_on(otherwise) {
+            Some(is_on) => self.who(self.share_with_on(rule, is_on), Some(rule)),
+            None => self.what_for_whom(rule, otherwise),
+        };
+        if rule.variants().is_empty() { text } else { format!("{text} with {}", self.variants(rule)) }
+    }
+
+    /// `None` for a custom rule.
+    fn share_with_on(&self, rule: &Rule, otherwise: bool) -> Option<f64> {
+        let parts = rule.parts().into_iter().filter(|part| self.is_on(Some(&part.gives)) == Some(true));
+        let share = parts.map(|part| part.share).sum::<f64>() + if otherwise { rule.rest() } else { 0.0 };
+        rule.custom.is_none().then_some((share * 1e6).round() / 1e6)
+    }
+
     fn who_is_on(&self, rules: &[&Rule], otherwise: bool) -> (String, Option<Reach>) {
         let falls_through = self.grammar.abilities.falls_through;
-        let share = |rule: &Rule| {
-            let parts = rule.parts().into_iter().filter(|part| self.is_on(Some(&part.gives)) == Some(true));
-            let share = parts.map(|part| part.share).sum::<f64>() + if otherwise { rule.rest() } else { 0.0 };
-            rule.custom.is_none().then_some((share * 1e6).round() / 1e6)
-        };
-        let mut steps: Vec<_> = rules.iter().map(|rule| (share(rule), Some(*rule))).collect();
+        let mut steps: Vec<_> =
+            rules.iter().map(|rule| (self.share_with_on(rule, otherwise), Some(*rule))).collect();
         if !rules.last().is_some_and(|rule| self.is_last(rule)) {
             steps.push((Some(if otherwise { 100.0 } else { 0.0 }), None));
         }
@@ -202,23 +230,25 @@ impl<'a> Words<'a> {
                 && rule.parts().iter().all(|part| part.share == 0.0 || Some(&*part.gives) == otherwise)
         };
         let rules = &rules[..rules.iter().rposition(|rule| !is_idle(rule)).map_or(0, |last| last + 1)];
-        let phrases = rules.iter().map(|rule| {
-            let whom = self.whom(rule);
-            match &self.parts(rule, otherwise)[..] {
-                _ if rule.custom.is_some() => custom(rule).to_owned() + &for_users(&whom),
-                [(_, label)] => label.clone() + &for_users(&whom),
-                parts => {
-                    let parts = parts.iter().map(|(share, label)| format!("{label} for {share} %"));
-                    format!("{}{}{whom}", self.join(parts, ", ", "parts"), by(rule))
-                }
-            }
-        });
+        let phrases = rules.iter().map(|rule| self.what_for_whom(rule, otherwise));
         let mut text = self.join_rules(phrases.collect(), "; else ");
         if !rules.last().is_some_and(|rule| self.is_last(rule)) {
             text += if rules.is_empty() { "" } else { "; else " };
             text += &self.label(otherwise);
         }
         text
+    }
+
+    fn what_for_whom(&self, rule: &Rule, otherwise: Option<&str>) -> String {
+        let whom = self.whom(rule);
+        match &self.parts(rule, otherwise)[..] {
+            _ if rule.custom.is_some() => custom(rule).to_owned() + &for_users(&whom),
+            [(_, label)] => label.clone() + &for_users(&whom),
+            parts => {
+                let parts = parts.iter().map(|(share, label)| format!("{label} for {share} %"));
+                format!("{}{}{whom}", self.join(parts, ", ", "parts"), by(rule))
+            }
+        }
     }
 
     fn rule(&self, rule: &Rule) -> String {
@@ -287,7 +317,7 @@ impl<'a> Words<'a> {
     }
 
     /// The conditions as they follow `10 %`, with a space before them.
-    fn whom(&self, rule: &Rule) -> String {
+    pub(super) fn whom(&self, rule: &Rule) -> String {
         let phrases = rule.conditions.iter().map(|condition| match &condition.test {
             Test::Attribute { attribute, operator, values, .. }
                 if attribute == countries::ATTRIBUTE && !values.is_empty() =>
@@ -310,7 +340,7 @@ impl<'a> Words<'a> {
         if text.is_empty() { text } else { format!(" {text}") }
     }
 
-    fn clause(&self, condition: &Condition) -> String {
+    pub(super) fn clause(&self, condition: &Condition) -> String {
         match &condition.test {
             Test::Attribute { attribute, operator, values, case } => {
                 let verb = match operator {
@@ -321,6 +351,7 @@ impl<'a> Words<'a> {
                 };
                 let object = match operator.takes() {
                     Takes::Nothing => String::new(),
+                    _ if self.hides(attribute) => " ...".to_owned(),
                     _ if values.is_empty() => " a value of an empty list".to_owned(),
                     _ => format!(" {}", self.values(values, " or ")),
                 };
@@ -341,9 +372,16 @@ impl<'a> Words<'a> {
                 }
             },
             // The reader may have words for it.
-            Test::Custom { .. } if !condition.sentence.is_empty() => condition.sentence.clone(),
+            Test::Custom { .. } if !condition.sentence.is_empty() && !self.hides_values => {
+                condition.sentence.clone()
+            }
             Test::Custom { .. } => "a custom condition holds".to_owned(),
         }
+    }
+
+    /// Whether the values that conditions compare this attribute with must not show.
+    pub(super) fn hides(&self, attribute: &str) -> bool {
+        self.hides_values && attribute != countries::ATTRIBUTE
     }
 
     fn segment(&self, id: &str) -> (Kind, String) {
@@ -361,14 +399,15 @@ impl<'a> Words<'a> {
         self.flag.value(variant?)?.parse().ok()
     }
 
-    fn label(&self, variant: Option<&str>) -> String {
+    pub(super) fn label(&self, variant: Option<&str>) -> String {
         let Some(name) = variant else { return CODE_DEFAULT.to_owned() };
         let value = self.flag.value(name).unwrap_or_default();
         match (self.is_on(variant), self.flag.value_type) {
             (Some(is_on), _) => if is_on { "on" } else { "off" }.to_owned(),
             _ if self.hides_values => self.name_of(name, value),
+            _ if let Some(label) = self.labels.and_then(|labels| labels.get(name)) => label.clone(),
             (None, ValueType::Text) if let Some(text) = Node::of(value).string() => Quoted(&text).to_string(),
-            _ if self.grammar.abilities.names_variants && !(1..=MAX_VALUE_BYTES).contains(&value.len()) => {
+            _ if self.is_chosen(name) && !(1..=MAX_VALUE_BYTES).contains(&value.len()) => {
                 format!("variant {}", word(name))
             }
             _ if self.is_short && value.len() > MAX_VALUE_BYTES => {
@@ -378,13 +417,19 @@ impl<'a> Words<'a> {
         }
     }
 
+    /// Whether a person chose this name for a variant. The names that Meridian makes up tell a reader nothing.
+    fn is_chosen(&self, name: &str) -> bool {
+        let is_made_up = name.starts_with(UNNAMED) || ["default", ADDED_VARIANT].contains(&name);
+        self.grammar.abilities.names_variants && !is_made_up
+    }
+
     /// Refers to a variant without showing its value.
     fn name_of(&self, name: &str, value: &str) -> String {
         let variants = &self.flag.variants;
         // The variant of a stop has a name of its own, which the flag's author does not know.
         let by_value = || variants.iter().find(|it| canonical(&it.value) == value);
         match variants.iter().find(|it| it.name == name).or_else(by_value) {
-            Some(variant) if self.grammar.abilities.names_variants => {
+            Some(variant) if self.is_chosen(&variant.name) => {
                 format!("variant {}", word(&variant.name))
             }
             Some(variant) if self.flag.otherwise.as_ref() == Some(&variant.name) => {
@@ -395,7 +440,7 @@ impl<'a> Words<'a> {
     }
 
     /// As in `a, b or c`.
-    fn values(&self, values: &[String], last: &str) -> String {
+    pub(super) fn values(&self, values: &[String], last: &str) -> String {
         // A boolean is stored in each spelling that SDKs send.
         let mut booleans = HashSet::new();
         let is_new = |value: &&String| {

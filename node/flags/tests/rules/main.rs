@@ -3,6 +3,7 @@
 
 mod adjustments;
 mod copies;
+mod descriptions;
 mod findings;
 mod fixture;
 mod mitigations;

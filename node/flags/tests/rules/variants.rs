@@ -46,10 +46,7 @@ fn words_name_variants_and_only_their_readers_see_payloads() {
     let sentence = &rules::read(&allowed, "feature/f").unwrap().rules[0].sentence;
     assert_eq!(sentence, r#"If userId is u-1, the user gets on. Users who get on also get variant b ("B")."#);
     let hidden = describe(&split, &allowed, "feature/f", None, Values::Hidden);
-    assert!(
-        hidden.contains("with variant b; also everybody with variants a for 50 %") && !hidden.contains('B'),
-        "{hidden}"
-    );
+    assert_eq!(hidden, "f: rule 1 added: everybody whose userId is ... with variant b");
 }
 
 #[test]

@@ -6,6 +6,7 @@ use meridian_flags::description::{Values, describe};
 use meridian_flags::objects::{Id, Index, ObjectError};
 use meridian_flags::{rules, stop_values};
 use meridian_model::command::PendingChange;
+use meridian_model::facts::Action;
 use meridian_model::pin::names;
 use meridian_model::queue::plan::{Approval, MAX_AHEAD_MS, MAX_STEPS, Ramp, Start, Step, Wait};
 use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange};
@@ -115,7 +116,7 @@ pub(crate) fn entry(directory: &Directory, number: u64, change: &QueuedChange) -
     message
 }
 
-/// Says who gets what before and after each step of an entry.
+/// Describes each step of an entry, in the words that its author got and that the history will have.
 pub(super) async fn describe_steps(
     caller: &Caller,
     at: &EnvironmentRef,
@@ -129,20 +130,33 @@ pub(super) async fn describe_steps(
         let ids: Vec<_> = change.objects.iter().map(|object| object.id.clone()).collect();
         let later = after_each(&next, &ids, &change.plan.later)?;
         let documents: Vec<_> = [old, next].into_iter().chain(later).collect();
-        Ok(documents
-            .windows(2)
-            .map(|pair| ids.iter().map(|id| consequence(&pair[0], &pair[1], id)).collect())
-            .collect())
+        let steps = [None].into_iter().chain(change.plan.later.iter().map(Some));
+        let described = documents.windows(2).zip(steps).map(|(pair, later)| {
+            let objects = change.objects.iter();
+            let changes = objects.map(|it| (&it.id, later.map_or(&it.change, |step| &step.change)));
+            changes.map(|(id, change)| consequence(&pair[0], &pair[1], id, change)).collect()
+        });
+        Ok(described.collect())
     };
     let described = caller.access().objects.work(work).await?.map_err(QuestionError::from)?;
     entry.steps.iter_mut().zip(described).for_each(|(step, consequences)| step.consequences = consequences);
     Ok(())
 }
 
-fn consequence(old: &Index, new: &Index, id: &Id) -> pb::Consequence {
+fn consequence(old: &Index, new: &Index, id: &Id, change: &ObjectChange) -> pb::Consequence {
+    let action = match change {
+        ObjectChange::Stop(_) => Some(Action::Stop),
+        ObjectChange::Resume => Some(Action::Resume),
+        ObjectChange::Put(_)
+        | ObjectChange::Merge(_)
+        | ObjectChange::Switch(_)
+        | ObjectChange::Delete
+        | ObjectChange::AsInVersion(_)
+        | ObjectChange::Edit(_) => None,
+    };
     let mut message = pb::Consequence::default();
     if old.differs(new, id) {
-        message.description = describe(old, new, id, None, Values::Shown);
+        message.description = describe(old, new, id, action, Values::Shown);
     }
     if let Some(sides) = rules::before_and_after(old, new, id) {
         (message.before, message.after) = (sides.before.unwrap_or_default(), sides.after.unwrap_or_default());

@@ -23,7 +23,7 @@ use crate::flags::{self, Retry};
 use crate::names::EnvironmentName;
 use crate::output::{Exit, Output};
 use crate::remedies::{self, Command};
-use crate::text::{clean, counted, shell_word};
+use crate::text::{clean, shell_word};
 use crate::view::View;
 
 const RESUMED: &str = "resumed";
@@ -245,32 +245,19 @@ fn line(changed: &Changed, asked: Option<&str>) -> String {
     }
 }
 
-/// Who gets what, and which other objects the change reaches.
+/// The description, and who gets what in each group of regions if a rollout makes them differ.
 fn words(changed: &Changed) -> Vec<String> {
-    const MAX_NAMED: usize = 10;
-    let Changed { id, description, before, after, elsewhere, dependents, .. } = changed;
-    let sides = |before: &String, after: &String| {
-        let sides =
-            [("before:", before), ("after: ", after)].into_iter().filter(|(_, words)| !words.is_empty());
-        sides.map(|(side, words)| format!("  {id} {side} {words}")).collect::<Vec<_>>()
-    };
-    // The description is printed too, so they would only repeat it.
-    let is_described = description.contains(before) && description.contains(after);
-    let mut lines = if is_described && elsewhere.is_none() { Vec::new() } else { sides(before, after) };
-    if let Some(elsewhere) = elsewhere {
-        if !lines.is_empty() {
-            lines.insert(0, "in the regions that the rollout has reached:".to_owned());
-        }
-        let others = sides(&elsewhere.before, &elsewhere.after);
-        if !others.is_empty() {
-            lines.push("in the other regions:".to_owned());
-            lines.extend(others);
-        }
-    }
-    if let total @ 1.. = changed.dependents_total as usize {
-        let named = dependents[..dependents.len().min(MAX_NAMED)].join(", ");
-        let more = if total > MAX_NAMED { ", …" } else { "" };
-        lines.push(format!("  {id} also reaches {}: {named}{more}", counted(total, "object")));
+    let Changed { id, description, before, after, elsewhere, .. } = changed;
+    let mut lines = Vec::from_iter((!description.is_empty()).then(|| format!("  {description}")));
+    let Some(elsewhere) = elsewhere else { return lines };
+    for (regions, before, after) in [
+        ("in the regions that the rollout has reached:", before, after),
+        ("in the other regions:", &elsewhere.before, &elsewhere.after),
+    ] {
+        let sides = [("before:", before), ("after: ", after)].into_iter().filter(|(_, it)| !it.is_empty());
+        let sides: Vec<_> = sides.map(|(side, words)| format!("  {id} {side} {words}")).collect();
+        lines.extend((!sides.is_empty()).then(|| regions.to_owned()));
+        lines.extend(sides);
     }
     lines
 }
@@ -289,13 +276,7 @@ impl Report {
         let is_everywhere = !has_warning(&change, rule::STOP_UNFORCED)
             && arrival.as_ref().is_none_or(TakeBack::is_on_all_nodes);
         let mut lines = lines(&change, switch, is_everywhere);
-        let described =
-            change.changed.iter().filter(|it| !it.description.is_empty() && it.elsewhere.is_none());
-        lines.extend(described.map(|it| format!("  {}", it.description)));
-        let explains_all = change.validate_only || !objects.edits.is_empty();
-        lines.extend(
-            change.changed.iter().filter(|it| explains_all || it.elsewhere.is_some()).flat_map(words),
-        );
+        lines.extend(change.changed.iter().flat_map(words));
         if !change.validate_only && change.queued.is_none() {
             let at = format!("{}/{}", change.project, change.environment);
             lines.extend(change.stops.iter().map(|Stop { id, gives }| {
@@ -392,21 +373,18 @@ mod tests {
 
     #[test]
     fn lines_do_not_depend_on_the_leaders_wording() {
-        for (change, description, expected_line, expected_sides) in [
-            ("set", "a: from 10 % to 50 %", "gate/a is changed", 0),
-            ("set", "a: more users", "gate/a is changed", 2),
-            ("added", "", "gate/a is added", 2),
-            ("deleted", "", "gate/a is deleted", 2),
-        ] {
+        for (change, expected) in
+            [("set", "gate/a is changed"), ("added", "gate/a is added"), ("deleted", "gate/a is deleted")]
+        {
             let mut consequence = Consequence::default();
             [consequence.change, consequence.description, consequence.before, consequence.after] =
-                [change, description, "10 %", "50 %"].map(str::to_owned);
+                [change, "a: more users", "10 %", "50 %"].map(str::to_owned);
             let mut response = WriteResponse::default();
             response.changed = vec![admin::Changed { id: "gate/a".into(), effect: "any words".into() }];
             response.consequences = vec![consequence];
             let changed = &ChangedObjects::new(&WriteRequest::default(), response).changed[0];
-            assert_eq!(line(changed, None), expected_line);
-            assert_eq!(words(changed).len(), expected_sides, "{description}");
+            assert_eq!(line(changed, None), expected);
+            assert_eq!(words(changed), ["  a: more users"]);
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, Write};
 
-use meridian_api::views::{QueuedChange, StepChange, WaitsFor};
+use meridian_api::views::{QueuedChange, WaitsFor};
 use meridian_client::proto::admin_v2::ListEnvironmentsRequest;
 use meridian_client::proto::reason;
 use meridian_client::{Client, Error};
@@ -70,13 +70,8 @@ impl View for Shown {
                 "step {position}{}:",
                 step.not_before_ms.map(|ms| format!(", at {}", utc(ms))).unwrap_or_default()
             ));
-            for StepChange { description, before, after } in &step.changes {
-                lines.push(format!("  {description}"));
-                let sides = [("before:", before), ("after: ", after)]
-                    .into_iter()
-                    .filter(|(_, words)| !words.is_empty());
-                lines.extend(sides.map(|(side, words)| format!("    {side} {words}")));
-            }
+            let described = step.changes.iter().filter(|it| !it.description.is_empty());
+            lines.extend(described.map(|it| format!("  {}", it.description)));
         }
         if change.waits_for == WaitsFor::Approval && !is_dropped {
             lines.push(format!("to approve it, run `meridian queue approve {at} {number}`"));

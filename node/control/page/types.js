@@ -5,7 +5,7 @@
  * @typedef {{stale: boolean, age_ms: number | null, text: string}} Freshness
  * @typedef {{id: string, cause: string, version: number, by: string, reason: string, time_ms: number, text: string, gives?: string, ends_with?: number | null}} Pin
  * @typedef {{path: string, rule: string, message: string, id?: string, field?: string}} Finding
- * @typedef {Error & {status?: number, reason?: string, fact?: string, remedies?: string[], findings?: Finding[], quorum_lost?: boolean, inDoubt?: boolean}} Refusal
+ * @typedef {Error & {status?: number, reason?: string, fact?: string, remedies?: string[], other_facts?: string[], findings?: Finding[], quorum_lost?: boolean, inDoubt?: boolean}} Refusal
  */
 
 /**

@@ -80,7 +80,8 @@ pub(crate) use queue::describe as describe_queued;
 pub(crate) use receipt::{Effect, GitRevert, ListChanged, Queued, Receipt, Schedule};
 pub(crate) use request::{
     Author, Kind, ListChange, LostDocument, MAX_OBJECT_CHANGES, MirrorOptions, Mode, NamedChange, Options,
-    Pace, Sender, Timing, To, What, WhenBusy, Write, check_objects, old_versions, reason, text,
+    Pace, Reading, Sender, Side, Timing, To, What, WhenBusy, Write, check_objects, old_versions, reason,
+    text,
 };
 pub(crate) use route::Route;
 use shared::Shared;

@@ -101,6 +101,7 @@ pub mod rule {
         OBJECTS_CONFLICT = "objects/conflict";
         OBJECTS_DANGLING = "objects/dangling";
         OBJECTS_LOOKALIKE = "objects/lookalike";
+        OBJECTS_MERGED = "objects/merged";
         OBJECTS_OPENS = meridian_proto::rule::OBJECTS_OPENS;
         OBJECTS_RULES = meridian_proto::rule::OBJECTS_RULES;
         OBJECTS_SWITCH_KEPT = "objects/switch-kept";

@@ -7,7 +7,7 @@ import { environmentWith, flag, share, USERS } from "./fixtures.mjs";
 import { sdkOf } from "./sdks.mjs";
 
 export async function testColleagues(tools) {
-  for (const test of [fields, configs, segments, values]) await test(tools);
+  for (const test of [fields, rules, configs, segments, values]) await test(tools);
 }
 
 async function twoTabs({ newTab, tokenOf }, project) {
@@ -39,13 +39,17 @@ async function fields(tools) {
   await ann.publish(3);
   await served(5, "One page");
 
-  step("an open form follows a colleague's edit");
+  step("a colleague's publish leaves an open form as it is, and the preview has both edits");
   await bob.sees("Version 3 by");
-  await bob.control("textbox", "Percentage of users").fill("30");
+  await bob.control("textbox", "Percentage of users").fill("6");
   await edit(ann, "Description", "Two pages", 4);
-  await bob.page.waitForFunction(() => document.querySelector("[data-key=description]").value === "Two pages");
-  await edit(bob, "Percentage of users", "60", 5);
+  await bob.sees("Your change is merged");
+  await bob.page.keyboard.type("0");
+  await bob.sees("60 %", bob.page.locator(".effect .after"));
+  await bob.press("Review and publish");
+  await bob.publish(5);
   await served(60, "Two pages");
+  await bob.page.waitForFunction(() => document.querySelector("[data-key=description]").value === "Two pages");
 
   step("a conflict names the field and the colleague, and a choice concerns only that field");
   for (const [version, way, percent] of [[6, "Take theirs", 20], [8, "Keep mine", 90]]) {
@@ -56,7 +60,7 @@ async function fields(tools) {
     await ann.control("textbox", "Percentage of users").fill("90");
     await edit(bob, "Percentage of users", String(14 + version), version);
     await ann.press("Review and publish");
-    for (const text of ["both changed the percentage of rule 1 of cart", "bob-pair"]) await ann.sees(text, ann.page.getByRole("dialog"));
+    for (const text of ["both changed cart", "a conflict in targeting", "bob-pair"]) await ann.sees(text, ann.page.getByRole("dialog"));
     await ann.inspect("conflict");
     await ann.press(way);
     await ann.publish(version + 1);
@@ -65,9 +69,57 @@ async function fields(tools) {
   for (const { page } of [ann, bob]) await page.close();
 }
 
+async function rules(tools) {
+  const { meridian, step } = tools;
+  const targeting = { if: [{ in: [{ var: "targetingKey" }, ["u-0"]] }, "on", { in: [{ var: "country" }, ["DE"]] }, "on"] };
+  await environmentWith(tools, "lists/live", { flags: { beta: flag({ targeting }) } });
+  const gets = async (...user) => JSON.parse(await meridian("flag", "try", "lists/live", "beta", ...user, "--output", "json")).published.value;
+  const [ann, bob] = await twoTabs(tools, "lists");
+  const open = () => Promise.all([ann, bob].map((tab) => tab.open("lists/live", { id: "flag/beta" })));
+  const add = (tab, rule, value) => tab.control("group", `Rule ${rule}`).locator("[data-key$='.values']").fill(value);
+  const publish = (tab, version) => tab.press("Review and publish").then(() => tab.publish(version));
+
+  step("two people who add users to one list both keep theirs");
+  await open();
+  await add(ann, 1, "u-1");
+  await add(bob, 1, "u-2");
+  await publish(bob, 2);
+  await publish(ann, 3);
+  for (const id of ["u-0", "u-1", "u-2"]) assert.equal(await gets(`id=${id}`), true, id);
+
+  step("two edits of the rules are never mixed, and “Keep mine” gives the author's rules");
+  await open();
+  await add(ann, 2, "France");
+  await add(bob, 2, "Italy");
+  await publish(bob, 4);
+  await ann.press("Review and publish");
+  await ann.press("Keep mine");
+  await ann.publish(5);
+  assert.deepEqual([await gets("id=x", "country=FR"), await gets("id=x", "country=IT")], [true, false]);
+
+  step("a conflict about the description shows both texts, and a decision does not hold for a later change");
+  await open();
+  await ann.control("textbox", "Description").fill("by Ann");
+  await edit(bob, "Description", "by Bob", 6);
+  await ann.press("Review and publish");
+  await ann.sees("by Bob", ann.page.locator("dialog del"));
+  await ann.sees("by Ann", ann.page.locator("dialog ins"));
+  await ann.press("Keep mine");
+  await ann.page.locator("#publish:enabled").waitFor();
+  await meridian("flag", "delete", "lists/live", "beta", "--accept", "in-use,removed,emptied", "--reason", "a test");
+  await ann.publish("both changed beta");
+
+  step("“Keep mine” brings back a flag that the colleague has deleted");
+  await ann.sees("deleted", ann.page.locator(".before-after"));
+  await ann.press("Keep mine");
+  await ann.publish(8);
+  assert.equal(await gets("id=u-2"), true);
+  for (const { page } of [ann, bob]) await page.close();
+}
+
 async function configs(tools) {
   const { meridian, post, step } = tools;
-  step("an edit of a Statsig config's rule keeps a colleague's new default");
+  step("an edit of a Statsig config's rule conflicts with a colleague's new default, and keeps their description");
   await meridian("project", "create", "sign");
   await meridian("env", "create", "sign/live");
   const variants = [{ name: "a", value: '{"text":"hello"}' }, { name: "b", value: '{"text":"hallo"}' }];
@@ -82,10 +134,12 @@ async function configs(tools) {
   await tab.control("combobox", "Values").fill("Austria");
   await tab.press("Review and publish");
   await tab.page.locator("#publish:enabled").waitFor();
-  await post("sign/live", { merge: { "config/banner": { defaultValue: { text: "welcome" } } } });
-  await tab.publish("A colleague has changed banner meanwhile");
+  await post("sign/live", { merge: { "config/banner": { defaultValue: { text: "welcome" }, description: "Greets" } } });
+  await tab.publish("a conflict in defaultValue, rules");
+  await tab.press("Keep mine");
   await tab.publish(3);
-  for (const [country, text] of [["AT", "servus"], ["US", "welcome"]])
+  assert.match(await meridian("flag", "get", "sign/live", "banner"), /Greets/);
+  for (const [country, text] of [["AT", "servus"], ["US", "hello"]])
     assert.match(await meridian("flag", "try", "sign/live", "banner", "id=u-1", `country=${country}`), new RegExp(text));
   await tab.page.close();
 }

@@ -4,12 +4,13 @@ import assert from "node:assert/strict";
 import { once } from "node:events";
 import { test } from "node:test";
 
-import { requestBody, shareOf, unsendable } from "../../control/page/flags/changes.js";
+import { readings, requestBody, shareOf, unsendable } from "../../control/page/flags/changes.js";
 import { countries, countryCode } from "../../control/page/flags/countries.js";
 import { isProduction } from "../../control/page/flags/environment.js";
 import { tabsOf } from "../../control/page/flags/kinds.js";
 import { changedLines, folded } from "../../control/page/flags/lines.js";
-import { mergeModels, mergeTexts } from "../../control/page/flags/merge.js";
+import { namedUsersEdit } from "../../control/page/flags/named-users.js";
+import { adviceFor } from "../../control/page/flags/refusals.js";
 import { Watch } from "../../control/page/flags/watch.js";
 import { underWay } from "../../control/page/rollout-state.js";
 import { verdict } from "../../control/page/verdict.js";
@@ -103,59 +104,72 @@ test("views are drawn anew when the rollout no longer carries a flag", { timeout
   assert.equal(underWay(watch.rollout, "flag/a"), "");
 });
 
-test("a merge keeps the rules of both people, and finds each stored rule by the colleague's id", () => {
-  // `DE:10` is a rule. The node numbers the stored ones by position, and the form keeps the ids of the base.
-  const rule = (text, id) => ({ id, conditions: [{ kind: "attribute", values: [text.split(":")[0]] }], share: Number(text.split(":")[1]), gives: "on" });
-  const model = (rules) => ({ description: "", variants: [], targets: [], otherwise: "off", rules });
-  const stored = (line) => model(line.split(" ").filter(Boolean).map((text, index) => rule(text, `#${index}`)));
-  const base = stored("DE:10 FR:20");
-  const edited = (line) => model(line.split(" ").map((text) => rule(text, { DE: "#0", FR: "#1" }[text.split(":")[0]] ?? "")));
-  for (const [mine, theirs, expected, conflicts] of [
-    ["DE:50 FR:20", "DE:10 FR:5", "DE:50#0 FR:5#1", []],
-    ["DE:10 FR:50", "US:1 DE:10 FR:20", "US:1#0 DE:10#1 FR:50#2", []],
-    ["DE:10 FR:50", "FR:20", "FR:50#0", []],
-    ["DE:10 FR:50", "FR:20 DE:10", "FR:50#0 DE:10#1", []],
-    ["FR:20 DE:10", "DE:5 FR:20", "FR:20#1 DE:5#0", []],
-    ["IT:1 DE:10 FR:20", "DE:10 FR:20 US:1", "IT:1 DE:10#0 FR:20#1 US:1#2", []],
-    ["DE:10 FR:20 US:1", "DE:10 FR:20 US:1", "DE:10#0 FR:20#1 US:1#2", []],
-    ["DE:50 FR:20", "AT:10 FR:20", "AT:50#0 FR:20#1", []],
-    ["DE:50 FR:20", "DE:5 FR:7", "DE:50#0 FR:7#1", ["the percentage of rule 1"]],
-    ["DE:50 FR:20", "FR:20", "DE:50 FR:20#0", ["rule 1"]],
-    ["FR:20", "DE:5 FR:20", "FR:20#1", ["rule 1"]],
-  ]) {
-    const result = mergeModels({ base, mine: edited(mine), theirs: stored(theirs), prefer: "mine" }, true);
-    const rules = result.merged.rules.map(({ conditions, share, id }) => `${conditions[0].values}:${share}${id}`);
-    assert.deepEqual([rules.join(" "), result.conflicts], [expected, conflicts], `${mine} on ${theirs}`);
-  }
+test("each change is sent with the version in which it was read, unless it is a stop or a new flag", () => {
+  const changes = [
+    { id: "flag/a", version: 3, edit: { kind: "rules", model: {}, adjustment: { deny: { users: ["u"] } } } },
+    { id: "flag/b", version: 5, resume: true },
+    { id: "flag/c", version: 5, active: false },
+    { id: "flag/d", name: "d", version: 5, edit: { kind: "create", model: {} } },
+  ];
+  const { adjust, rules, read_in_version, keep } = JSON.parse(requestBody(changes, readings(changes, (id) => ({ "flag/b": "mine" })[id])));
+  assert.deepEqual([adjust, rules], [{ "flag/a": { deny: { users: ["u"] } } }, undefined]);
+  assert.deepEqual([read_in_version, keep], [{ "flag/a": 3, "flag/b": 5 }, { "flag/b": "mine" }]);
 });
 
-test("values without names of their own are merged where they are given", () => {
-  // The node names the values by their order, and equal ones once.
-  const model = (inCountry, otherwise, country = "DE") => {
-    const variants = [...new Set([otherwise, inCountry])].map((value, index) => ({ name: `value-${index}`, value }));
-    return { variants, otherwise: "value-0", rules: [{ id: "r", conditions: [country], share: 100, gives: variants.at(-1).name }] };
+test("a form that only adds or removes the users of one list becomes a daily edit", () => {
+  // `on:a,b` gives on to the users a and b, `DE` gives on to a country, and `DE-a` keeps the user a out of that rule.
+  const condition = (attribute, operator, values) => ({ kind: "attribute", attribute, operator, values: values.split(",").filter(Boolean) });
+  const rule = (text) => {
+    const [[gives, users], [country, denied]] = [text.split(":"), text.split("-")];
+    if (users !== undefined) return { conditions: [condition("id", "is_one_of", users)], share: 100, gives };
+    const guard = denied === undefined ? [] : [condition("id", "is_none_of", denied)];
+    return { conditions: [condition("country", "is_one_of", country), ...guard], share: 100, gives: "on" };
   };
-  for (const [mine, theirs, expected, conflicts] of [
-    [model("1", "2", "FR"), model("1", "3"), ["1", "3", "FR"], []],
-    [model("5", "2"), model("1", "1"), ["5", "1", "DE"], []],
-    [model("5", "4"), model("6", "2"), ["6", "4", "DE"], ["the value of rule 1"]],
+  const booleans = { value_type: "boolean", variants: [{ name: "on", value: "true" }, { name: "off", value: "false" }] };
+  const numbers = { value_type: "number", variants: [{ name: "on", value: "9" }, { name: "off", value: "1" }] };
+  const [first, any, unnamed] = [{ names_variants: true }, { falls_through: true }, {}];
+  for (const [abilities, values, base, edited, expected] of [
+    [first, booleans, "on:a DE", "on:a,b,c DE", { allow: { users: ["b", "c"] } }],
+    [first, booleans, "DE", "off:b DE", { deny: { users: ["b"] } }],
+    [first, booleans, "off:a,b on:c", "off:a on:c", { remove_denied: { users: ["b"] } }],
+    [first, booleans, "on:a DE", "DE", { remove_allowed: { users: ["a"] } }],
+    [first, booleans, "off:a on:c", "on:c,a", { allow: { users: ["a"] } }],
+    [first, booleans, "DE on:a", "DE on:a,b", undefined],
+    [first, booleans, "on:a DE", "on:a,b FR", undefined],
+    [first, booleans, "on:a DE", "on:b DE", undefined],
+    [first, booleans, "on:a off:b", "on:a,c off:b,d", undefined],
+    [first, booleans, "off:a on:b", "off:a on:b,a", undefined],
+    [first, booleans, "on:a", "on:a,b off:", undefined],
+    [first, booleans, "DE-a", "DE-a,b", undefined],
+    [any, booleans, "DE on:a", "DE on:a,b", { allow: { users: ["b"] } }],
+    [any, booleans, "DE FR", "DE-a FR-a", { deny: { users: ["a"] } }],
+    [any, booleans, "DE-a,b FR-a,b", "DE-a FR-a", { remove_denied: { users: ["b"] } }],
+    [any, booleans, "DE-a FR-a", "DE-a,b FR-a", undefined],
+    [first, numbers, "on:a", "on:a,b", { allow: { users: ["b"], value: { text: "on" } } }],
+    [unnamed, numbers, "on:a", "on:a,b", { allow: { users: ["b"], value: { text: "9" } } }],
+    [first, numbers, "on:a,b", "on:a", undefined],
   ]) {
-    const { merged, conflicts: found } = mergeModels({ base: model("1", "2"), mine, theirs, prefer: "theirs" }, false);
-    const valueOf = (name) => merged.variants.find((it) => it.name === name).value;
-    assert.deepEqual([[valueOf(merged.rules[0].gives), valueOf(merged.otherwise), merged.rules[0].conditions[0]], found], [expected, conflicts]);
+    const model = (line) => ({ kind: "flag", ...values, rules: line.split(" ").map(rule) });
+    assert.deepEqual(namedUsersEdit(model(base), model(edited), { attributes: ["id"], ...abilities }), expected, `${base} to ${edited}`);
   }
 });
 
-test("texts are merged line by line", () => {
-  for (const [mine, theirs, expected, conflicts] of [
-    ["A b c", "a B c", "A B c", 0],
-    ["a b x c", "b c", "b x c", 0],
-    ["A B c", "a X C", "A B C", 1],
-    ["a B c", "a B c", "a B c", 0],
-    ["a c", "a B c", "a c", 1],
+test("a refusal gets the advice of the first remedy that the page knows", () => {
+  const situation = { environment: "live", isCheck: true, isNow: false, onlyStops: false, accepted: ["size"] };
+  const advice = (fields) => adviceFor({ message: "it is so: use --flag", fact: "it is so", status: 409, ...fields }, situation);
+  for (const [fields, way, text] of [
+    [{ remedies: ["now", "abort"] }, "undo", /^It is so\.$/],
+    [{ remedies: ["wait", "replace", "now", "queue"], reason: "rollout-running" }, "check", /^It is so\. Check again to queue/],
+    [{ remedies: ["narrow"], reason: "rollout-running" }, "check", /Check again to queue/],
+    [{ remedies: ["over", "now"] }, "now", /All regions now/],
+    [{ remedies: ["keep-pins", "again"], reason: "reverted-before" }, "override", /rolled back/],
+    [{ remedies: ["queue", "now"], reason: "approval-needed" }, "check", /^live needs approvals/],
+    [{ remedies: ["over", "keep-pins", "queue", "expect-version", "rollback", "constructor"] }, "check", /use --flag/],
+    [{ status: 403 }, "sign-in", /Your changes are kept/],
+    [{ findings: [{ field: "rules[0].share" }] }, "correct", /Correct this first/],
   ]) {
-    const lines = (text) => text.replaceAll(" ", "\n");
-    const result = mergeTexts({ base: lines("a b c"), mine: lines(mine), theirs: lines(theirs), prefer: "mine" });
-    assert.deepEqual([result.merged, result.conflicts.length], [lines(expected), conflicts], `${mine} on ${theirs}`);
+    assert.equal(advice(fields).way, way, JSON.stringify(fields));
+    assert.match(advice(fields).text, text);
   }
+  assert.deepEqual(advice({ remedies: ["accept"], findings: [{ rule: "change/removed" }] }).overrides, { accept: ["size", "removed"] });
 });

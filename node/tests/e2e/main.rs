@@ -21,6 +21,7 @@ mod canary;
 mod catch_up;
 mod client_count;
 mod clock;
+mod colleagues;
 mod collected;
 mod command_line;
 mod contexts;

@@ -244,6 +244,10 @@ pub struct Options {
     /// Makes a document or a list the write of a mirror. It then takes only `message`, and a document needs `expect_version`.
     #[prost(message, optional, tag = "20")]
     pub mirror: ::core::option::Option<MirrorOptions>,
+    /// Revision 6. For `Objects`. To publish only a merged result that was reviewed, repeat the dry run's `based_on`. A flag
+    /// that has been turned on since that version is then a conflict too.
+    #[prost(message, repeated, tag = "21")]
+    pub readings: ::prost::alloc::vec::Vec<Reading>,
     /// Absent: by the policy of the environment.
     #[prost(oneof = "options::Pace", tags = "6, 7")]
     pub pace: ::core::option::Option<options::Pace>,
@@ -261,6 +265,22 @@ pub mod options {
         #[prost(string, tag = "7")]
         Policy(::prost::alloc::string::String),
     }
+}
+/// The version in which the author has read an object. The leader merges the change with those since, by JSON field and with
+/// a list as one field, and warns with `objects/merged`. Switches, stops and daily edits are made on the newest version. A
+/// conflict is refused as `object-conflict`, and so is the end of a newer stop.
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Reading {
+    /// As the change names it. Empty: each object that has no reading of its own.
+    #[prost(string, tag = "1")]
+    pub id: ::prost::alloc::string::String,
+    /// 0: nothing was published yet.
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Decides the fields that conflict, instead of the refusal. All other fields are merged.
+    #[prost(enumeration = "Side", tag = "3")]
+    pub keep: i32,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -480,7 +500,7 @@ pub struct Consequence {
     /// the regions that it has reached.
     #[prost(message, optional, tag = "8")]
     pub elsewhere: ::core::option::Option<Elsewhere>,
-    /// For people, without any value of a config: `checkout: 10 % → 50 %`.
+    /// For people: what differs, with the old and the new value, as in `checkout: 10 % → 50 %`.
     #[prost(string, tag = "9")]
     pub description: ::prost::alloc::string::String,
 }
@@ -2206,6 +2226,38 @@ pub struct Objection {
     /// REMEDY_OVER would also switch a flag on.
     #[prost(bool, tag = "6")]
     pub switches_on: bool,
+}
+#[non_exhaustive]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Side {
+    Unspecified = 0,
+    /// The change of this request.
+    Mine = 1,
+    /// The newest version.
+    Theirs = 2,
+}
+impl Side {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "SIDE_UNSPECIFIED",
+            Self::Mine => "SIDE_MINE",
+            Self::Theirs => "SIDE_THEIRS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "SIDE_UNSPECIFIED" => Some(Self::Unspecified),
+            "SIDE_MINE" => Some(Self::Mine),
+            "SIDE_THEIRS" => Some(Self::Theirs),
+            _ => None,
+        }
+    }
 }
 #[non_exhaustive]
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

@@ -1,9 +1,14 @@
 // Unpublished changes, and the requests that they become. Nothing here needs a browser.
 
 /** @import {Model, Pin} from "../types.js" */
+/** @import {Adjustment} from "./named-users.js" */
+
+/** Whose form of the conflicting fields is kept.
+ * @typedef {"mine" | "theirs"} Side */
 
 /**
- * @typedef {{kind: "rules" | "create", model: Model}
+ * An `adjustment` is sent instead of its `model`.
+ * @typedef {{kind: "rules" | "create", model: Model, adjustment?: Adjustment}
  *   | {kind: "text", text: string}
  *   | {kind: "copy", text: string, note: string}
  *   | {kind: "restore", version: number}
@@ -15,7 +20,7 @@
  * @property {string} id
  * @property {string} name
  * @property {string} role
- * @property {number} version The version in which the person saw the object.
+ * @property {number} version The version in which the person saw the object. The leader merges the change with those since.
  * @property {Edit} [edit]
  * @property {{rules: Model | null, text: string}} [base] The object in that version, which tells the fields that the person has edited.
  * @property {number} [time_ms] When it last changed in the draft.
@@ -85,6 +90,19 @@ export function shareOf(typed) {
 }
 
 /**
+ * The fields of a request with which the leader merges its changes. No change of a colleague holds up a stop.
+ * @param {Change[]} changes
+ * @param {(id: string) => Side | undefined} choice
+ */
+export function readings(changes, choice) {
+  const read = changes.filter((change) => !isStop(change) && change.edit?.kind !== "create");
+  return {
+    read_in_version: Object.fromEntries(read.map(({ id, version }) => [id, version])),
+    keep: Object.fromEntries(read.map(({ id }) => [id, choice(id)])),
+  };
+}
+
+/**
  * The body of `POST /objects`. JSON texts go in as they are, because parsing would round large numbers and sort members.
  * @param {Change[]} changes None may be `unsendable`.
  * @param {object} [fields]
@@ -96,7 +114,7 @@ export function requestBody(changes, fields = {}) {
   const add = (map, key, json) => void (maps[map] ??= []).push(`${JSON.stringify(key)}:${json}`);
   for (const { id, name, edit, active, value, resume } of changes) {
     const key = edit?.kind === "create" ? name : id;
-    if (edit && "model" in edit) add(edit.kind, key, JSON.stringify(edit.model));
+    if (edit && "model" in edit) add(edit.adjustment ? "adjust" : edit.kind, key, JSON.stringify(edit.adjustment ?? edit.model));
     if (edit && "text" in edit) add("text", key, edit.text);
     if (edit?.kind === "restore") add("as_in_version", key, String(edit.version));
     if (edit?.kind === "delete") add("put", key, "null");

@@ -199,7 +199,9 @@ function jsonTab(page, subject) {
     const edit = subject.change?.edit;
     text.value = edit && "text" in edit ? edit.text : ((edit && subject.preview?.text) ?? subject.object?.text ?? "");
     // An edit of the text would replace a change that it does not show.
-    text.readOnly = edit ? !(edit.kind === "text" || (edit.kind === "rules" && subject.preview?.text)) : !subject.object;
+    // A merged text has a colleague's edits, which would count as the person's own.
+    const isShown = edit?.kind === "rules" && subject.preview?.text && !subject.isMerged;
+    text.readOnly = edit ? !(edit.kind === "text" || isShown) : !subject.object;
     redraw(
       hint,
       text.readOnly && edit ? "Publish or discard your change before you edit this text." : "An edit here leaves the switch as it is.",

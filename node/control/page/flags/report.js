@@ -3,7 +3,6 @@
 import { count, duration, list, person, sentence, several } from "../words.js";
 import { waitsFor } from "../pending/state.js";
 import { action } from "./changes.js";
-import { isSame } from "./merge.js";
 import { checkbox, h, moment, nameOf, since, tag } from "../html.js";
 import { changedLines } from "./lines.js";
 
@@ -144,8 +143,8 @@ function isTold({ before, after }, change) {
   const { edit, base } = change ?? {};
   if (before === after) return false;
   if (!edit || edit.kind === "delete" || !before) return true;
-  const rest = (/** @type {Model} */ model) => ({ ...model, rules: [], otherwise: null });
-  return edit.kind === "rules" && Boolean(base?.rules && isSame(rest(base.rules), rest(edit.model)));
+  const rest = (/** @type {Model} */ model) => JSON.stringify({ ...model, rules: [], otherwise: null });
+  return edit.kind === "rules" && Boolean(base?.rules && rest(base.rules) === rest(edit.model));
 }
 
 /** @type {(outcome: Outcome, changes: Change[]) => HTMLElement[]} */

@@ -7,10 +7,11 @@ import { button, h, redraw, tag } from "../html.js";
 import { entryCard } from "../pending/entry.js";
 import { askReason } from "../rollout-steps.js";
 import { list, sentence, several } from "../words.js";
-import { action, isNumbered, isStop, requestBody } from "./changes.js";
-import { conflictReport, rebased } from "./conflict.js";
+import { action, isNumbered, isStop, readings, requestBody } from "./changes.js";
+import { conflictReport, isDecidedByField } from "./conflict.js";
 import { Decision } from "./decision.js";
 import { ownerNotice, textsToCommit } from "./owner.js";
+import { adviceFor } from "./refusals.js";
 import { card, changedCard, findingsOf, logistics, refusal, stopWarnings, timing } from "./report.js";
 import { tellResult } from "./result.js";
 import { alsoTakenBack } from "./rollout.js";
@@ -18,7 +19,8 @@ import { stopChoice } from "./safe-value.js";
 
 /** @import {Child} from "../html.js" */
 /** @import {Changed, Finding, Listing, Model, Outcome, Page, Queued, Refusal, Rollout} from "../types.js" */
-/** @import {Change} from "./changes.js" */
+/** @import {Change, Side} from "./changes.js" */
+/** @import {Advice} from "./refusals.js" */
 
 /**
  * Changes that are published apart from the draft.
@@ -40,14 +42,20 @@ function idleText(change) {
   return isStop(change) ? "Users get this already. The kill switch keeps it that way." : "This is so already.";
 }
 
+/** @type {(refusal: Refusal) => Finding[]} */
+const conflictsOf = ({ findings = [] }) => findings.filter(({ rule }) => rule === "objects/conflict");
+
 class Review {
-  /** The version that the changes were checked against. */
+  /** The version that the changes were checked against. The leader refuses them if one of their objects has changed since. */
   #base = 0;
   /** @type {Outcome["queued"]} */
   #queued = null;
-  /** The objects whose edits were moved onto a colleague's version.
-   * @type {Set<string>} */
-  #moved = new Set();
+  /** The decisions of conflicts, by id. They hold only for `#base`.
+   * @type {Map<string, Side>} */
+  #choices = new Map();
+  /** The ids for which a publish was refused, because they had changed since the review.
+   * @type {string[]} */
+  #overtaken = [];
   /** @type {{again?: boolean, accept?: string[]}} */
   #overrides = {};
   /** Counts checks, because an earlier one may be answered later. */
@@ -84,70 +92,80 @@ class Review {
       this.dialog.querySelector("h2")?.focus();
   }
 
-  /** @type {(text: string, more: object) => object} */
-  fields(text, more) {
+  /** A publish has the same fields as its dry run, so it gives the result that the review has shown, or is refused.
+   * @type {(text: string, changes?: Change[], choice?: (id: string) => Side | undefined) => object} */
+  fields(text, changes = this.changes, choice = (/** @type {string} */ id) => this.#choices.get(id)) {
     const { isNow, reason, schedule } = this.decision;
-    return { message: text, now_reason: isNow ? text : "", reason: reason.required ? text : "", ...schedule, ...this.#overrides, ...more };
+    return {
+      message: text,
+      now_reason: isNow ? text : "",
+      reason: reason.required ? text : "",
+      // No change of a colleague holds up a stop.
+      based_on_version: changes.every(isStop) ? 0 : this.#base,
+      ...readings(changes, choice),
+      ...schedule,
+      ...this.#overrides,
+    };
   }
 
   signIn = () => this.page.session.signInAgain("Sign in to publish");
 
-  /** @type {(changes: Change[], version: number) => Promise<Outcome>} */
-  dryRun(changes, version) {
-    return this.environment.dryRun(changes, this.fields("dry run", { based_on_version: version, queue: !this.decision.isNow }));
+  /** @type {(changes: Change[], choice?: (id: string) => Side | undefined) => Promise<Outcome>} */
+  dryRun(changes, choice) {
+    return this.environment.dryRun(changes, { ...this.fields("dry run", changes, choice), queue: !this.decision.isNow });
   }
 
-  async check() {
+  /** @param {boolean} [isRepeat] */
+  async check(isRepeat = false) {
     const turn = ++this.#checks;
+    const isCurrent = () => turn === this.#checks;
     this.decision.button.disabled = true;
     this.decision.reason.required = this.decision.isNow || Object.keys(this.#overrides).length > 0;
     try {
       const newest = await this.environment.list({ limit: 1 });
       const isUrgentStop = this.decision.isNow && this.changes.every(isStop);
       this.#rollout = newest.rollout && !isUrgentStop ? await this.environment.rollout() : null;
-      const queue = this.decision.isNow ? [] : newest.queue;
-      const { outcome, conflict, queued } = await this.compare(newest.release?.version ?? 0, queue);
-      if (turn !== this.#checks) return;
-      // No change of a colleague holds up a stop.
-      this.#base = this.changes.every(isStop) ? 0 : (newest.release?.version ?? 0);
-      if (queued) this.showQueued(queued);
-      else if (conflict) await this.showConflict(conflict.change, conflict.findings);
-      else if (outcome) this.showOutcome(outcome, newest);
+      if (!isCurrent()) return;
+      if (this.#choices.size === 0) this.#base = newest.release?.version ?? 0;
+      const outcome = await this.dryRun(this.changes).catch(async (/** @type {Refusal} */ error) => {
+        if (error.reason !== "object-conflict") throw error;
+        await this.meetConflict(error, isCurrent, isRepeat);
+      });
+      if (outcome && isCurrent()) this.showOutcome(outcome, newest);
     } catch (error) {
-      if (turn === this.#checks) this.showRefusal(/** @type {Refusal} */ (error), true);
+      if (isCurrent()) this.showRefusal(/** @type {Refusal} */ (error), true);
     }
   }
 
-  /**
-   * Each change has a version of its own and a request has one. So the node first compares all with the oldest, and if
-   * that shows a conflict, each with its own.
-   * @param {number} newest
-   * @param {Queued[]} queue The changes that these would join.
-   * @returns {Promise<{outcome?: Outcome, queued?: Queued, conflict?: {change: Change, findings: Finding[]}}>}
-   */
-  async compare(newest, queue) {
-    const older = this.changes.filter((change) => !isStop(change) && change.version < newest);
-    const isConflict = (/** @type {unknown} */ error) => /** @type {Refusal} */ (error).reason === "object-conflict";
-    try {
-      return { outcome: await this.dryRun(this.changes, Math.min(newest, ...older.map(({ version }) => version))) };
-    } catch (error) {
-      if (!isConflict(error)) throw error;
+  /** Rejects with the error unless it is about a queued change or a colleague's.
+   * @type {(error: Refusal, isCurrent: () => boolean, isRepeat: boolean) => Promise<void>} */
+  async meetConflict(error, isCurrent, isRepeat) {
+    const { release, queue } = await this.environment.list({ limit: 1 });
+    if (!isCurrent()) return;
+    const queued = !this.decision.isNow && queue.find(({ ids }) => this.changes.some(({ id }) => ids.includes(id)));
+    if (queued) return this.showQueued(queued);
+    // The refusal may only mean that `#base` is out of date.
+    if (!isRepeat && (release?.version ?? 0) > this.#base) {
+      this.#choices.clear();
+      return this.check(true);
     }
-    const queued = queue.find(({ ids }) => this.changes.some(({ id }) => ids.includes(id)));
-    if (queued) return { queued };
-    for (const change of older) {
-      /** @type {Refusal | null} */
-      const error = await this.dryRun([change], change.version).then(
-        () => null,
-        (error) => error,
-      );
-      if (error && isConflict(error))
-        return {
-          conflict: { change, findings: error.findings?.length ? error.findings : [{ path: "", rule: "", message: error.message }] },
-        };
-      if (error && (error.status ?? 500) >= 500) throw error;
+    const [finding] = conflictsOf(error);
+    const change = this.changes.find(({ id }) => id === finding?.path);
+    if (!change) throw error;
+    // Its rules may name a new segment.
+    const own = this.changes.filter((it) => it === change || (it.role === "segment" && it.edit?.kind === "create"));
+    const mine = await this.dryRun(own, () => "mine").catch(() => null);
+    if (isCurrent()) this.show(conflictReport({ change, finding, mine }, (side) => this.choose(change, side)));
+  }
+
+  /** @type {(change: Change, side: Side) => void} */
+  choose(change, side) {
+    if (side === "mine" || isDecidedByField(change)) {
+      this.#choices.set(change.id, side);
+      return void this.check();
     }
-    return { outcome: await this.dryRun(this.changes, newest) };
+    const discarded = isNumbered(change) ? this.changes.filter(({ edit }) => edit?.kind === "copy") : [change];
+    discarded.forEach((it) => this.replace(it, null));
   }
 
   /** @type {(change: Change, next: Change | null) => void} */
@@ -176,12 +194,14 @@ class Review {
     const isBound = queued?.change?.waits_for === "approval" && !this.environment.rights.may_administer;
     if (!isBound && ((queued && this.decision.times.hidden) || blocks_for_ms > 0)) this.decision.offerNow();
     if (outcome.warnings.some(({ rule }) => rule === "queue/undoes")) return this.showUndo();
+    const idle = this.changes.filter(({ id }) => !changed.some((it) => it.id === id));
+    const givenUp = idle.find(({ id }) => this.#choices.get(id) === "theirs");
+    if (givenUp) return this.replace(givenUp, null);
     const cards = changed.map((it) => {
       const change = this.changes.find(({ id }) => id === it.id);
       const isStopped = Boolean(outcome.stops?.some(({ id }) => id === it.id));
       return changedCard(it, change, pins, { tool: this.discardButton(change), choice: change && this.valueChoice(it, change), isStopped });
     });
-    const idle = this.changes.filter(({ id }) => !changed.some((it) => it.id === id));
     const idleCards = idle.map((change) =>
       card(
         change.name,
@@ -191,7 +211,7 @@ class Review {
       ),
     );
     const hasTick = cards.some((it) => it.querySelector("[required]"));
-    const warnings = outcome.warnings.filter(({ rule }) => !(hasTick && rule === "pin/ended"));
+    const warnings = outcome.warnings.filter(({ rule }) => rule !== "objects/merged" && !(hasTick && rule === "pin/ended"));
     const { notice, folded } = this.changes.every(isStop)
       ? stopWarnings(warnings)
       : {
@@ -202,12 +222,7 @@ class Review {
     const edited = changed.filter(({ id }) => this.changes.some((change) => change.id === id && !isStop(change) && !change.resume));
     this.show(
       [
-        this.#moved.size > 0 &&
-          h(
-            "p",
-            { class: "notice", role: "alert" },
-            `A colleague has changed ${list([...this.#moved])} meanwhile. Their edits stay, and yours are shown on top.`,
-          ),
+        this.mergeNotice(outcome),
         queued && this.abortOffer(),
         edited.length > 0 && ownerNotice(owner),
         notice,
@@ -219,6 +234,16 @@ class Review {
       true,
     );
     announce(freshness.stale ? this.page.watch.doubt : `Checked. ${timing(outcome)}`);
+  }
+
+  /** Absent unless a colleague has changed one of the objects, and the person has not decided about that.
+   * @param {Outcome} outcome */
+  mergeNotice({ warnings }) {
+    const ids = new Set([...this.#overtaken, ...warnings.filter(({ rule }) => rule === "objects/merged").map(({ path }) => path)]);
+    const names = this.changes.filter(({ id }) => ids.has(id) && !this.#choices.has(id)).map(({ name }) => name);
+    const refused = this.#overtaken.length > 0 ? "Nothing was published. " : "";
+    const text = `${refused}A colleague has changed ${list(names)} meanwhile. Their edits stay, and yours are shown on top.`;
+    return names.length > 0 && h("p", { class: "notice", role: "alert" }, text);
   }
 
   /** Absent unless the change stops a flag that is not an ordinary boolean.
@@ -292,65 +317,31 @@ class Review {
     this.show([refusal("A flag can have one queued change. Remove this one, or wait for it."), waiting]);
   }
 
-  /** Edits of different fields need no decision.
-   * @type {(change: Change, findings: Finding[]) => Promise<void>} */
-  async showConflict(change, findings) {
-    const found = await this.environment.find(change.id, this.#base);
-    const [mine, theirs] = [rebased(change, found, this.page.session), rebased(change, found, this.page.session, "theirs")];
-    const onTop = mine ? mine.next : { ...change, version: this.#base };
-    if (mine?.conflicts.length === 0) {
-      this.#moved.add(change.name);
-      return this.replace(change, onTop);
-    }
-    const outcome = onTop && (await this.dryRun([onTop], this.#base).catch(() => null));
-    const discarded = isNumbered(change) ? this.changes.filter(({ edit }) => edit?.kind === "copy") : [change];
-    const take = {
-      theirs: () => discarded.forEach((it) => this.replace(it, theirs?.next ?? null)),
-      mine: () => this.replace(change, onTop),
+  /** @type {(advice: Advice) => Child} */
+  wayOut({ way, overrides }) {
+    const override = () => {
+      Object.assign(this.#overrides, overrides);
+      this.check();
     };
-    this.show(conflictReport({ change, findings, fields: mine?.conflicts ?? [], preview: outcome?.changed[0] ?? null }, take));
+    if (way === "override") return button("Continue anyway", override);
+    if (way === "runbook") return h("a", { href: "../runbooks/quorum-lost.md" }, "Runbook");
+    if (way === "sign-in") return button("Sign in", async () => (await this.signIn()) && this.check());
+    return way !== "correct" && button("Check again", () => this.check());
   }
 
-  /** The node's messages name options of commands, so the page words the common refusals itself.
-   * @type {(error: Refusal, isCheck: boolean) => void} */
+  /** @type {(error: Refusal, isCheck: boolean) => void} */
   showRefusal(error, isCheck) {
-    const { message, fact = message, remedies = [], reason: cause, findings = [], status = 500 } = error;
-    if (remedies.includes("abort")) return this.showUndo();
+    const { reason, findings = [] } = error;
+    const advice = adviceFor(error, {
+      environment: this.environment.name,
+      isCheck,
+      isNow: this.decision.isNow,
+      onlyStops: this.changes.every(isStop),
+      accepted: this.#overrides.accept ?? [],
+    });
+    if (advice.way === "undo") return this.showUndo();
     if (findings.some(({ rule }) => rule === "stop/value-needed")) return void this.askForValues(error);
-    /** @type {(fields: object) => HTMLElement} */
-    const goOn = (fields) =>
-      button("Continue anyway", () => {
-        Object.assign(this.#overrides, fields);
-        this.check();
-      });
-    let text = sentence(message);
-    /** @type {Child} */
-    let way = button("Check again", () => this.check());
-    // Other readers can fill the queue of dry runs, and must not keep a stop out.
-    const mayPublish = isCheck && status >= 500 && this.changes.every(isStop);
-    if (mayPublish) text = `The check is not possible now: ${message}. You can stop without it.`;
-    else if (error.quorum_lost) way = h("a", { href: "../runbooks/quorum-lost.md" }, "Runbook");
-    else if (!isCheck && status === 503) text = `Try again, or use the console of another node. This one says: ${message}.`;
-    else if (cause === "approval-needed" && !this.changes.every(isStop))
-      text = `${this.environment.name} needs approvals. ${this.decision.isNow ? "Request one instead of “All regions now”." : "Check again to request one."}`;
-    else if (cause === "rollout-running") {
-      text = `${sentence(fact)} ${this.decision.isNow ? "Queue your change instead of “All regions now”." : "Check again to queue your change."}`;
-    } else if (remedies.includes("now")) {
-      text = `${sentence(fact)} Publish it separately, or choose “All regions now”.`;
-      this.decision.offerNow();
-    } else if (remedies.includes("again")) {
-      text = cause === "reverted-before" ? "The same change was rolled out before, and rolled back." : sentence(fact);
-      way = goOn({ again: true });
-    } else if (remedies.includes("accept")) {
-      text = "This change looks like a mistake.";
-      way = goOn({ accept: [...(this.#overrides.accept ?? []), ...findings.map(({ rule }) => rule.split("/").at(-1))] });
-    } else if (status === 403) {
-      text = `${text} Your changes are kept.`;
-      way = button("Sign in", async () => (await this.signIn()) && this.check());
-    } else if (findings.some(({ field }) => field)) {
-      text = "Correct this first.";
-      way = null;
-    }
+    if (advice.way === "now") this.decision.offerNow();
     const belongs = (/** @type {Finding} */ { id }, /** @type {Change} */ change) => id === change.id || id === change.name;
     const cards = this.changes.map((change) => {
       const own = findings.filter((finding) => belongs(finding, change));
@@ -360,12 +351,13 @@ class Review {
     const others = findings.filter((finding) => !this.changes.some((change) => belongs(finding, change)));
     this.show(
       [
-        refusal(`Nothing was published. ${text}`, findingsOf(others)),
-        cause === "rollout-running" && this.abortOffer(),
-        h("div", { class: "buttons" }, way),
+        refusal(`Nothing was published. ${advice.text}`, findingsOf(others)),
+        (error.other_facts ?? []).map((fact) => refusal(`Also: ${sentence(fact)}`)),
+        reason === "rollout-running" && this.abortOffer(),
+        h("div", { class: "buttons" }, this.wayOut(advice)),
         h("ul", { class: "stack" }, cards),
       ],
-      mayPublish,
+      advice.way === "unchecked",
     );
   }
 
@@ -373,8 +365,7 @@ class Review {
     const { environment, changes, decision } = this;
     // The person then sees the review again, under their own rights.
     if (!environment.rights.may_publish) return void ((await this.signIn()) && this.check());
-    const options = { based_on_version: this.#base, queue: Boolean(this.#queued) && !decision.isNow };
-    const fields = this.fields(decision.reason.value.trim(), options);
+    const fields = { ...this.fields(decision.reason.value.trim()), queue: Boolean(this.#queued) && !decision.isNow };
     const ids = this.isDraft ? changes.map(({ id }) => id) : [];
     const names = changes.length > 3 ? several(changes.length, "flag") : list(changes.map(({ name }) => name));
     const subject = { what: `Your change of ${names} in ${environment.path}`, draft: { path: environment.path, ids } };
@@ -400,8 +391,10 @@ class Review {
       // The bar at the top of the page then follows the outcome.
       if (refused.inDoubt || refused.status === 401) this.dialog.close();
       else if (!this.dialog.open) toast(`Nothing was published. ${sentence(refused.message)}`);
-      else if (refused.reason === "object-conflict") this.check();
-      else this.showRefusal(refused, false);
+      else if (refused.reason === "object-conflict") {
+        this.#overtaken = conflictsOf(refused).map(({ path }) => path);
+        this.check();
+      } else this.showRefusal(refused, false);
     }
   }
 

@@ -83,7 +83,12 @@ export async function rulesForm({ environment, session, watch }, subject) {
     const said = subject.change?.edit ? subject.preview?.rules : subject.object?.rules;
     const sentences = [...(said?.rules.map(({ sentence }) => sentence) ?? []), said?.otherwise_sentence];
     const places = fields.querySelectorAll(".rule .said");
-    places.forEach((place, index) => write(place, (said?.rules.length === places.length && sentences[index]) || ""));
+    // A merge or a daily edit may give other rules than the form has.
+    const edit = subject.change?.edit;
+    const isAdjusted = edit?.kind === "rules" && edit.adjustment;
+    const isMoved = isAdjusted && edit.model.rules.some(({ gives }, index) => gives !== said?.rules[index]?.gives);
+    const fits = said?.rules.length === places.length && !subject.isMerged && !isMoved;
+    places.forEach((place, index) => write(place, (fits && sentences[index]) || ""));
     redraw(
       others,
       showProblems(

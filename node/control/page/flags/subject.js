@@ -1,9 +1,10 @@
 // The open object: what is published, and what the node says about the person's change of it.
 
 import { oneAtATime } from "../html.js";
-import { rebased } from "./conflict.js";
+import { readings } from "./changes.js";
+import { namedUsersEdit } from "./named-users.js";
 
-/** @import {Edit} from "./changes.js" */
+/** @import {Change, Edit} from "./changes.js" */
 /** @import {Changed, Finding, Found, Page, Refusal} from "../types.js" */
 
 /** The node checks an edit after this pause in the typing. */
@@ -36,16 +37,18 @@ export class Subject extends EventTarget {
     this.environment = environment;
     this.watch = watch;
     this.id = id;
-    let edit = this.change?.edit;
+    let last = this.change;
     const onDraft = () => {
-      // The edit was discarded, published, or moved onto a colleague's version.
-      if (edit && edit !== this.change?.edit && !this.#isEditing) {
-        this.#isPublished = !this.change && environment.ownVersion > (this.found?.release.version ?? 0);
+      // The edit was discarded or published.
+      if (last && last.edit !== this.change?.edit && !this.#isEditing) {
+        // After a merge the form lacks the colleague's edits, so the next edit must not begin from it.
+        const isNext = environment.ownVersion === (this.found?.release.version ?? 0) + 1;
+        this.#isPublished = !this.change && isNext && !this.#isOvertaken(last);
         if (!this.#isPublished) this.dispatchEvent(new Event("replaced"));
       }
-      edit = this.change?.edit;
+      last = this.change;
       clearTimeout(this.#typing);
-      this.#typing = setTimeout(this.check, edit ? TYPING_PAUSE_MS : 0);
+      this.#typing = setTimeout(this.check, last ? TYPING_PAUSE_MS : 0);
     };
     environment.addEventListener("draft", onDraft, { signal });
     // The page's bar reports a node that does not answer.
@@ -60,27 +63,26 @@ export class Subject extends EventTarget {
     return this.found?.object ?? null;
   }
 
+  /** Whether a colleague has changed the object since the edit began. The form stays as it is, so `preview` has more than it shows. */
+  get isMerged() {
+    return this.#isOvertaken(this.change);
+  }
+
+  /** @param {Change | undefined} change */
+  #isOvertaken(change) {
+    return change?.base !== undefined && change.base.text !== this.object?.text;
+  }
+
   load = oneAtATime(async () => {
     const before = this.object?.digest;
     this.found = await this.environment.find(this.id);
     if (!this.change?.edit && (this.#isPublished || this.object?.digest !== before)) this.dispatchEvent(new Event("replaced"));
     this.#isPublished = false;
-    const { change, found } = this;
-    // An open review sends the changes that it has shown, and moves them itself.
-    if (
-      change?.base &&
-      found?.object?.text !== change.base.text &&
-      change.version < (found?.release.version ?? 0) &&
-      !document.querySelector("#decision")
-    ) {
-      const moved = rebased(change, found, this.session);
-      if (moved?.conflicts.length === 0) this.environment.setChange(this.id, moved.next);
-    }
     await this.check();
   });
 
   /**
-   * An edit stays based on the version in which it began, so that the node finds a colleague's change.
+   * An edit stays based on the version in which it began, so that the leader merges it with a colleague's change.
    * @param {Edit | undefined} edit
    */
   setEdit(edit) {
@@ -88,15 +90,22 @@ export class Subject extends EventTarget {
     const version = this.#isPublished ? this.environment.ownVersion : (found?.release.version ?? 0);
     const base = object && !this.#isPublished ? { rules: object.rules, text: object.text } : undefined;
     const begun = { id, name: object?.name ?? id, role: object?.role ?? "other", version, base };
+    const next = { ...(change ?? begun), edit };
+    const abilities = this.session.abilities(this.watch.news.format);
+    if (edit?.kind === "rules" && next.base?.rules && abilities)
+      next.edit = { ...edit, adjustment: namedUsersEdit(next.base.rules, edit.model, abilities) };
     this.#isEditing = true;
-    this.environment.setChange(id, { ...(change ?? begun), edit });
+    this.environment.setChange(id, next);
     this.#isEditing = false;
   }
 
   check = oneAtATime(async () => {
     const { change, environment, id } = this;
     try {
-      const outcome = change && (await environment.dryRun(environment.changesFor(id), { queue: true, again: true, reason: "a preview" }));
+      const changes = environment.changesFor(id);
+      // Only the review asks about a conflict.
+      const fields = { ...readings(changes, () => "mine"), queue: true, again: true, reason: "a preview" };
+      const outcome = change && (await environment.dryRun(changes, fields));
       if (change !== this.change) return;
       this.preview = outcome?.changed.find((it) => it.id === id) ?? null;
       this.warnings = outcome?.warnings.filter(({ rule }) => !rule.startsWith("pin/") && rule !== "queue/undoes") ?? [];

@@ -8,6 +8,7 @@ import { countryCode } from "./countries.js";
 import { failure, h, icon, oneAtATime, redraw } from "../html.js";
 import { attributeLabel, COUNTRY, countryList } from "./values.js";
 
+/** @import {Change} from "./changes.js" */
 /** @import {Subject} from "./subject.js" */
 /** @import {Page, Trial} from "../types.js" */
 
@@ -40,11 +41,20 @@ export async function trialPanel(page, subject) {
     return h("label", { class: "field", title: name }, label, input);
   }
 
+  /** The node makes a trial's changes on the newest version as they are.
+   * @type {(change: Change) => Change[]} */
+  function merged(change) {
+    if (change.id !== subject.id || !subject.isMerged) return [change];
+    if (!subject.preview) return [];
+    const { text } = subject.preview;
+    return [text ? { ...change, edit: { kind: "text", text } } : change];
+  }
+
   const evaluate = oneAtATime(async () => {
     const given = [...user]
       .filter(([, value]) => value.trim())
       .map(([name, value]) => [name, name === COUNTRY ? countryCode(value) : value.trim()]);
-    const changes = subject.problems.length > 0 ? [] : environment.changesFor(subject.id);
+    const changes = subject.problems.length > 0 ? [] : environment.changesFor(subject.id).flatMap(merged);
     const asked = JSON.stringify({ id: subject.preview?.stored_id ?? subject.id, context: Object.fromEntries(given) });
     const body = changes.length > 0 ? `${asked.slice(0, -1)},"changes":${requestBody(changes)}}` : asked;
     try {

@@ -20,6 +20,12 @@ const MAX_UNRECORDED_BYTES: u64 = 16 << 10;
 /// More do not fit on a screen.
 const MAX_DESCRIBED: usize = 20;
 
+/// What a document changes in the newest one.
+pub(super) struct Described {
+    pub(super) record: ChangedIds,
+    pub(super) words: Vec<String>,
+}
+
 /// Adds the record, unless the preparation has made it. A change of objects, a rollback and a check of pins do that.
 pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, proposal: &mut Proposal) {
     let Proposal { mutation: Some(Mutation::Publish { document, .. }), facts: Some(facts), receipt, .. } =
@@ -34,18 +40,14 @@ pub(super) async fn record_changes(log: &Log<'_>, documents: &Documents<'_>, pro
     }
 }
 
-/// What a document changes in the newest one. Empty for a first release, and if the comparison fails or would take much of the
-/// request's time, because a rollback must not fail for its words.
-pub(super) async fn describe_document(attempt: &Attempt<'_>, new: &Document) -> Vec<String> {
-    let described = timeout(attempt.sender.time_left() / 4, Box::pin(describe_changes(attempt, new)));
-    described.await.ok().flatten().unwrap_or_default()
-}
-
-async fn describe_changes(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<String>> {
-    let Attempt { directory, documents, write, .. } = *attempt;
-    let old = directory.release(&write.at, directory.head(&write.at))?;
-    let described = documents.compare(old, new, |before, after| {
+/// `None` for a first release, and if the comparison fails or would take much of the request's time,
+/// because a rollback must not fail for its words.
+pub(super) async fn describe_document(attempt: &Attempt<'_>, new: &Document) -> Option<Described> {
+    let Attempt { directory, documents, write, sender, .. } = *attempt;
+    let head = directory.head(&write.at);
+    let described = documents.compare(directory.release(&write.at, head)?, new, move |before, after| {
         let mut changed = changed_ids(before, after);
+        let record = ChangedIds::new(head, &changed);
         changed.sort_by_key(|it| it.edit != ObjectEdit::Deleted);
         let others = changed.split_off(MAX_DESCRIBED.min(changed.len()));
         let summary = match (others.len(), others.iter().filter(|it| it.edit == ObjectEdit::Deleted).count())
@@ -55,9 +57,9 @@ async fn describe_changes(attempt: &Attempt<'_>, new: &Document) -> Option<Vec<S
             (count, deleted) => Some(format!("and {count} more, {deleted} of them deleted")),
         };
         let first = changed.iter().map(|it| describe(before, after, &it.id, None, Values::Shown));
-        first.chain(summary).collect()
+        Described { record, words: first.chain(summary).collect() }
     });
-    described.await.ok()?.ok()
+    timeout(sender.time_left() / 4, Box::pin(described)).await.ok()?.ok()?.ok()
 }
 
 /// Leaves half of the request's time to the log.

@@ -4,6 +4,7 @@
 mod conflicts;
 mod counterparts;
 mod derive;
+mod merges;
 mod message;
 mod needed_values;
 mod pins;

@@ -224,7 +224,7 @@ impl<'a> Job<'a> {
         let Write { at, options, .. } = self.write;
         // The client has seen a version that this node does not have yet.
         let head = self.log.view().directory.head(at);
-        if options.based_on.is_some_and(|version| head < version) {
+        if options.newest_read().is_some_and(|version| head < version) {
             self.log.handle.barrier(self.sender.time_left()).await?;
         }
         let view = self.log.view();

@@ -3,7 +3,7 @@
 use meridian_model::Mutation;
 use meridian_model::facts::Origin;
 
-use super::changes::describe_document;
+use super::changes::{Described, describe_document};
 use super::enqueue::enqueue;
 use super::lists::propose_list;
 use super::objects::{propose_flag_rollback, propose_objects};
@@ -82,8 +82,12 @@ async fn describe(attempt: &Attempt<'_>, proposal: &mut Proposal) -> Result<(), 
     if let Some(Mutation::Publish { document, .. }) = &proposal.mutation
         && is_asked
         && proposal.receipt.effect == Effect::Released
+        && let Some(Described { record, words }) = Box::pin(describe_document(attempt, document)).await
     {
-        proposal.receipt.descriptions = Box::pin(describe_document(attempt, document)).await;
+        proposal.receipt.descriptions = words;
+        if let Some(facts) = &mut proposal.facts {
+            facts.changed.get_or_insert(record);
+        }
     }
     if attempt.directory.queue(at).next().is_some() {
         Box::pin(overtaken::drop_with(attempt, proposal)).await?;

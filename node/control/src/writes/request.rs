@@ -1,6 +1,6 @@
 //! A write, and the rules that it must meet whatever the state is.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -11,7 +11,7 @@ use meridian_model::id_list::{IdHashes, IdListName};
 use meridian_model::queue::plan::{Ramp, Step};
 use meridian_model::queue::{Intent, ObjectChange};
 use meridian_model::rollout::{self, Overrides, Signal};
-use meridian_model::{EnvironmentRef, Format, Name, RequestId, Version, mirror};
+use meridian_model::{EnvironmentRef, Format, Name, RequestId, Shown, Version, mirror};
 use meridian_serve::auth::{Addresses, Operator};
 use tokio::time::Instant;
 
@@ -121,6 +121,8 @@ pub(crate) struct Options {
     pub(crate) expect_version: Option<Version>,
     /// The version that the operator has read.
     pub(crate) based_on: Option<Version>,
+    /// By the name of a change. The empty name stands for all others.
+    pub(crate) readings: BTreeMap<String, Reading>,
     pub(crate) pace: Pace,
     pub(crate) when_busy: WhenBusy,
     pub(crate) accepted: Accepted,
@@ -143,6 +145,20 @@ pub(crate) struct Options {
     pub(crate) schemas: Vec<SchemaChange>,
     /// Set exactly if `source` is [`Origin::Mirror`].
     pub(crate) mirror: Option<MirrorOptions>,
+}
+
+/// The version in which the author has read an object. Their change is merged with those since.
+#[derive(Clone, Copy)]
+pub(crate) struct Reading {
+    pub(crate) version: Version,
+    /// Decides the fields that conflict.
+    pub(crate) keep: Option<Side>,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Side {
+    Mine,
+    Theirs,
 }
 
 #[derive(Clone, Default)]
@@ -264,6 +280,15 @@ impl ListChange {
 }
 
 impl Options {
+    pub(super) fn reading_of(&self, name: &str) -> Option<Reading> {
+        self.readings.get(name).or_else(|| self.readings.get("")).copied()
+    }
+
+    /// The newest version that the author has read.
+    pub(super) fn newest_read(&self) -> Option<Version> {
+        self.readings.values().map(|reading| reading.version).max().max(self.based_on)
+    }
+
     /// The first option that overrides a policy, a check or a pin, by its flag.
     pub(super) fn overriding_flag(&self, kind: Kind) -> Option<&'static str> {
         // Names every field, so that a new option needs a decision here.
@@ -278,6 +303,7 @@ impl Options {
             reason: _,
             expect_version: _,
             based_on: _,
+            readings: _,
             keep_pins: _,
             describes: _,
             mode: _,
@@ -342,6 +368,11 @@ impl Write {
         }
         if let What::Objects { changes, .. } = &self.what {
             check_objects(changes, message)?;
+            // A change without its reading would overwrite a colleague's.
+            let names: BTreeSet<_> = changes.iter().map(|named| &*named.name).chain([""]).collect();
+            if let Some(name) = self.options.readings.keys().find(|name| !names.contains(&***name)) {
+                return invalid(format!("{} has a reading, but no change: spell both alike", Shown(name)));
+            }
             if self.kind() == Kind::Rollback && changes.len() > MAX_UNDONE_FLAGS {
                 return invalid(format!(
                     "without a version, a rollback can name {MAX_UNDONE_FLAGS} flags at most"
@@ -410,6 +441,7 @@ impl Write {
                     && (is_objects || is_rollback || self.kind() == Kind::Reconciliation),
             ),
             ("expect_version", options.expect_version.is_some() && !is_document && !is_rollback),
+            ("readings", !options.readings.is_empty() && !is_objects),
             ("now", options.pace == Pace::Now && !is_document && !is_objects),
             ("policy", matches!(options.pace, Pace::Named(_)) && !is_document),
             ("replace", options.when_busy == WhenBusy::Replace && !is_document),

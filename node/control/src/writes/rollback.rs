@@ -75,8 +75,9 @@ pub(super) async fn propose_rollback(attempt: &Attempt<'_>, to: To) -> Result<Pr
             let mut proposal = take_back(attempt, Origin::Abort, mutation).await?;
             if let Some(settled) = attempt.directory.settled(at)
                 && let Ok(document) = attempt.documents.stored(settled).await
+                && let Some(described) = describe_document(attempt, &document).await
             {
-                proposal.receipt.descriptions = describe_document(attempt, &document).await;
+                proposal.receipt.descriptions = described.words;
             }
             Ok(proposal)
         }
@@ -262,7 +263,8 @@ async fn restore(attempt: &Attempt<'_>, version: Version, choice: Choice) -> Res
             .warnings
             .extend(review_targets(attempt.documents, attempt.write, directory, &document).await?);
     }
-    receipt.descriptions = describe_document(attempt, kept.as_ref().unwrap_or(&document)).await;
+    receipt.descriptions =
+        describe_document(attempt, &candidate.document).await.map(|it| it.words).unwrap_or_default();
     let mutation = rollback_mutation(attempt.write, version, options.message.clone(), kept);
     if is_dry_run {
         directory.must_not_be_reverted(at, target.digest, &options.overrides())?;

@@ -119,7 +119,8 @@ pub enum ObjectCommand {
     /// Add, replace or delete the flags and segments in a file, as one new version
     ///
     /// The file is a JSON object that maps ids to definitions, where null deletes a flag. If the file has a "version",
-    /// the command exits with 4 when someone has changed one of its flags since that version.
+    /// your changes are merged with those that others have made since, field by field. If they conflict, the command
+    /// exits with 4 and changes nothing.
     #[command(after_help = examples!(
         "meridian flag set shop/live checkout.json",
         r#"echo '{"config/limits": {"defaultValue": {"mb": 30}}}' | meridian flag set shop/live - --merge"#
@@ -211,6 +212,9 @@ pub enum ObjectCommand {
 /// The revision of the API in which version 0 stands for the one before a flag's last change.
 const LAST_CHANGE_REVISION: u32 = 6;
 
+/// The revision of the API that merges. An older leader would overwrite a colleague's change instead.
+const MERGE_REVISION: u32 = 6;
+
 #[derive(Clone, Debug, Args)]
 pub struct Named {
     /// The environment
@@ -249,7 +253,7 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
             note_running_rollout(client, &environment, output).await;
             return super::history::of_object(client, &environment, id, limit, output).await;
         }
-        ObjectCommand::Set { environment, file, merge, format, terms } => {
+        ObjectCommand::Set { environment, file, merge, format, mut terms } => {
             let file = file::read(&file, if merge { Change::Merge } else { Change::Put })?;
             objects.changes = file.changes;
             objects.format = or_empty(format);
@@ -258,9 +262,10 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
                 output.note(
                     "the file is from another environment, so it replaces switches and salts too; `meridian flag copy` keeps them",
                 );
+            } else if file.version > 0 {
+                (terms.read_version, terms.needs) = (Some(file.version), MERGE_REVISION);
             }
-            let based_on = if other.is_some() { 0 } else { file.version };
-            return change::send(client, &environment, objects, based_on, terms, output).await;
+            return change::send(client, &environment, objects, 0, terms, output).await;
         }
         ObjectCommand::Stop { named: Named { environment, ids, mut terms }, value } => {
             if terms.at.is_some() {

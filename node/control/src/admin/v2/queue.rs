@@ -13,7 +13,6 @@ use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Refusal, Shown};
 use meridian_proto::{admin_v2 as pb, reason};
-use meridian_replication::failpoint::planted;
 use meridian_serve::grpc::lookup;
 use meridian_serve::grpc::status::because;
 use meridian_serve::objects::QuestionError;
@@ -54,7 +53,7 @@ pub(super) fn timing(given: pb::Timing) -> Result<Timing, Status> {
     timing.ramp = Some(Ramp {
         shares: shares.iter().map(|share| (share * 100.0).round() as u32).collect(),
         bake_s: bake_ms.div_ceil(1_000),
-        check: (!check.is_empty() && !planted("plans-ignore-checks"))
+        check: (!check.is_empty())
             .then(|| lookup::name("check", &check))
             .transpose()?
             .map(|name| name.to_string()),

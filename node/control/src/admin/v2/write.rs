@@ -19,8 +19,8 @@ use crate::admin::id_lists::invalid_list;
 use crate::admin::writes::{known_format, submit};
 use crate::status::objections;
 use crate::writes::{
-    Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Objection, Options, Pace, Receipt, Route, To,
-    What, WhenBusy, Write, WriteError,
+    Effect, Kind, ListChange, LostDocument, Mode, NamedChange, Objection, Options, Pace, Reading, Receipt,
+    Route, Side, To, What, WhenBusy, Write, WriteError,
 };
 
 pub(super) async fn write(caller: &Caller, request: WriteRequest) -> Result<WriteResponse, Status> {
@@ -185,6 +185,15 @@ fn options(given: pb::Options) -> Result<Options, Status> {
     let unknown =
         |field: &str| Status::invalid_argument(format!("{field} has a value that this node does not take"));
     let mirror = given.mirror.map(mirrors::options).transpose()?;
+    let readings = given.readings.into_iter().map(|reading| {
+        let keep = match pb::Side::try_from(reading.keep) {
+            Ok(pb::Side::Unspecified) => None,
+            Ok(pb::Side::Mine) => Some(Side::Mine),
+            Ok(pb::Side::Theirs) => Some(Side::Theirs),
+            _ => return Err(unknown("keep")),
+        };
+        Ok((reading.id, Reading { version: reading.version, keep }))
+    });
     Ok(Options {
         mirror,
         source: match pb::Origin::try_from(given.origin) {
@@ -218,6 +227,7 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         reason: given.reason,
         expect_version: given.expect_version,
         based_on: Some(given.based_on).filter(|version| *version > 0),
+        readings: readings.collect::<Result<_, _>>()?,
         again: given.again,
         over: given.over,
         keep_pins: given.keep_pins,

@@ -11,7 +11,9 @@ use meridian_proto::admin::ObjectChange;
 use meridian_proto::admin::object_change::Change;
 use meridian_proto::admin_v2::edit::Content;
 use meridian_proto::admin_v2::write_request::What;
-use meridian_proto::admin_v2::{Edit, Objects, TryUserRequest, WhenBusy, WriteRequest, options};
+use meridian_proto::admin_v2::{
+    Edit, Objects, Reading, Side, TryUserRequest, WhenBusy, WriteRequest, options,
+};
 use meridian_proto::documents::Format;
 use serde::de::{Error as _, MapAccess, Visitor};
 use serde::{Deserialize, Deserializer};
@@ -19,6 +21,9 @@ use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
 use crate::writes::MAX_OBJECT_CHANGES;
+
+/// The revision of the API that merges. An older leader would overwrite a colleague's change instead.
+const MERGE_REVISION: u32 = 6;
 
 #[derive(Default, Deserialize)]
 #[serde(default, deny_unknown_fields)]
@@ -34,6 +39,8 @@ struct ChangeBody {
     active: ById<bool>,
     stop_with: ById<String>,
     resume: ById<bool>,
+    read_in_version: ById<u64>,
+    keep: BTreeMap<String, Keep>,
     based_on_version: u64,
     message: String,
     request_id: String,
@@ -45,6 +52,13 @@ struct ChangeBody {
     reason: String,
     again: bool,
     format: Option<String>,
+}
+
+#[derive(Deserialize)]
+#[serde(rename_all = "snake_case")]
+enum Keep {
+    Mine,
+    Theirs,
 }
 
 #[derive(Deserialize)]
@@ -61,8 +75,14 @@ pub(super) fn write(bytes: &[u8]) -> serde_json::Result<WriteRequest> {
     let mut body: ChangeBody = serde_json::from_slice(bytes)?;
     let mut request = WriteRequest::default();
     request.what = Some(What::Objects(body.take_objects()?));
+    let readings = body.take_readings()?;
+    // Otherwise the comparison suffices, so the console keeps working during an upgrade.
+    if readings.iter().any(|reading| reading.version != body.based_on_version) {
+        request.needs = MERGE_REVISION;
+    }
     request.request_id = body.request_id;
     let options = request.options.insert(Default::default());
+    options.readings = readings;
     let is_now = !body.now_reason.is_empty();
     options.pace = is_now.then_some(options::Pace::Now(true));
     options.reason = if is_now { body.now_reason } else { body.reason };
@@ -93,6 +113,25 @@ pub(super) fn try_user(bytes: &[u8]) -> serde_json::Result<TryUserRequest> {
 }
 
 impl ChangeBody {
+    fn take_readings(&mut self) -> serde_json::Result<Vec<Reading>> {
+        let readings = self.read_in_version.0.drain(..).map(|(id, version)| {
+            let mut reading = Reading::default();
+            reading.set_keep(match self.keep.remove(&id) {
+                None => Side::Unspecified,
+                Some(Keep::Mine) => Side::Mine,
+                Some(Keep::Theirs) => Side::Theirs,
+            });
+            (reading.id, reading.version) = (id, version);
+            reading
+        });
+        let readings = readings.collect();
+        if self.keep.is_empty() {
+            Ok(readings)
+        } else {
+            Err(serde_json::Error::custom("`keep` names an id that `read_in_version` lacks"))
+        }
+    }
+
     fn take_objects(&mut self) -> serde_json::Result<Objects> {
         let mut objects = Objects::default();
         if let Some(name) = self.format.take() {

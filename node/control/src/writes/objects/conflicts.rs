@@ -1,49 +1,111 @@
 //! Finds the changes of objects that meet a colleague's change, or one that is still rolling out.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use meridian_flags::edits::Change;
 use meridian_flags::objects::{Id, Index};
+use meridian_flags::pins::{Forms, stop_of};
 use meridian_flags::stops::differs_only_in_switch;
+use meridian_model::pin::Numbered;
 use meridian_model::queue::is_deletion;
-use meridian_model::{Release, Shown, Version};
+use meridian_model::state::Directory;
+use meridian_model::{EnvironmentRef, Release, Shown, Version};
 use meridian_proto::text::utc;
 use serde_json::Value;
 
-use crate::writes::Conflict;
+use crate::writes::proposal::Attempt;
+use crate::writes::{Conflict, WriteError};
 
-/// Refuses if an object differs from the version that the change is based on. `then` is `None` if that is not kept. The
-/// authored documents show no stop, so `is_stopped_since` tells of those that matter to this write.
-pub(super) fn must_be_unchanged(
-    changes: &[(Id, Change)],
-    based_on: Version,
-    then: Option<&Index>,
-    newest: &Index,
-    later: &[Arc<Release>],
-    is_automatic: bool,
-    is_stopped_since: impl Fn(&Id) -> bool,
-) -> Result<(), Conflict> {
-    let conflicts = changes.iter().filter_map(|(id, change)| {
-        let problem = match (change, then) {
-            (Change::Stop | Change::Force(_), _) => return None,
-            (_, None) => format!("cannot be compared with version {based_on}, which is not in the history"),
-            _ if is_stopped_since(id) => {
-                format!("changed after version {based_on}{}", culprit(id, later).unwrap_or_default())
-            }
-            (_, Some(then)) if !then.differs(newest, id) => return None,
-            (Change::Reword(edit), Some(then))
-                if !is_automatic && edit.active != Some(true) && differs_only_in_switch(then, newest, id) =>
-            {
-                return None;
-            }
-            (_, Some(_)) => {
-                format!("changed after version {based_on}{}", culprit(id, later).unwrap_or_default())
-            }
+/// The compare-and-set of a change of objects: each object must be as in one version.
+pub(super) struct Expected {
+    version: Version,
+    /// `None` if the history has dropped the version.
+    pub(super) then: Option<Forms>,
+    since: Since,
+    switches: Switches,
+}
+
+/// Which changes of only the switch are a conflict for an edit, although it leaves the switch alone.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Switches {
+    Ignored,
+    /// A person has reviewed the edit on a flag that was off, so they have not seen what users would get.
+    OnCounts,
+    /// A ramp must not raise a share below a stop, because the resume would serve that.
+    AllCount,
+}
+
+/// The releases after a version, oldest first.
+pub(super) struct Since(Vec<Arc<Release>>);
+
+impl Expected {
+    pub(super) async fn of(attempt: &Attempt<'_>, version: Version) -> Result<Self, WriteError> {
+        let Attempt { directory, write, .. } = *attempt;
+        let then = match directory.release(&write.at, version) {
+            Some(release) => Some(attempt.pins().forms(release).await?),
+            None => None,
         };
-        Some((id.clone(), problem))
-    });
-    let conflicts: Vec<_> = conflicts.collect();
-    if conflicts.is_empty() { Ok(()) } else { Err(Conflict::Objects(conflicts)) }
+        let switches = if write.options.is_automatic {
+            Switches::AllCount
+        } else if write.options.readings.is_empty() {
+            Switches::Ignored
+        } else {
+            Switches::OnCounts
+        };
+        Ok(Self { version, then, since: Since::new(directory, &write.at, version), switches })
+    }
+
+    /// `ending` are the flags whose stops the write ends. This blocks.
+    pub(super) fn must_hold(
+        &self,
+        changes: &[(Id, Change)],
+        newest: &Forms,
+        pins: &[Numbered],
+        ending: &BTreeSet<Id>,
+    ) -> Result<(), Conflict> {
+        let compared =
+            changes.iter().filter(|(_, change)| !matches!(change, Change::Stop | Change::Force(_)));
+        let conflicts = compared.filter_map(|(id, change)| {
+            let Some(then) = &self.then else { return Some((id.clone(), not_kept(self.version))) };
+            // The authored documents show no stop, and nobody ends one unseen.
+            let is_stopped = (self.switches == Switches::AllCount || ending.contains(id))
+                && stop_of(pins, id).is_some_and(|pin| pin.version > self.version);
+            let is_changed = is_stopped || self.differs(id, change, then, newest);
+            is_changed.then(|| (id.clone(), self.since.changed(id, self.version)))
+        });
+        let conflicts: Vec<_> = conflicts.collect();
+        if conflicts.is_empty() { Ok(()) } else { Err(Conflict::Objects(conflicts)) }
+    }
+
+    fn differs(&self, id: &str, change: &Change, then: &Forms, newest: &Forms) -> bool {
+        let switch = |forms: &Forms| forms.served.get(id).and_then(|object| object.enabled);
+        if self.switches == Switches::OnCounts && (switch(then), switch(newest)) == (Some(false), Some(true))
+        {
+            return true;
+        }
+        let ignores_switch = self.switches != Switches::AllCount
+            && matches!(change, Change::Reword(edit) if edit.active != Some(true));
+        then.authored.differs(&newest.authored, id)
+            && !(ignores_switch && differs_only_in_switch(&then.authored, &newest.authored, id))
+    }
+}
+
+impl Since {
+    pub(super) fn new(directory: &Directory, at: &EnvironmentRef, version: Version) -> Self {
+        Self(directory.releases(at, version.saturating_add(1)..Version::MAX).cloned().collect())
+    }
+
+    /// Continues a sentence that begins with the object. `version` is the one that these releases follow, or a later one.
+    pub(super) fn changed(&self, id: &str, version: Version) -> String {
+        let later = &self.0[self.0.partition_point(|release| release.version <= version)..];
+        format!("changed after version {version}{}", culprit(id, later).unwrap_or_default())
+    }
+}
+
+/// Continues a sentence that begins with an object.
+pub(super) fn not_kept(version: Version) -> String {
+    format!("cannot be compared with version {version}, which is not in the history")
 }
 
 /// Who changed an object last, when and why. Absent if the releases do not tell.

@@ -1,20 +1,23 @@
 //! Derives the documents of a change of objects from those of releases.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use meridian_flags::edits::{Change, Rewording};
+use meridian_flags::formats::change::Accepted;
 use meridian_flags::formats::{self, Options};
 use meridian_flags::objects::{Id, Index, ObjectError};
 use meridian_flags::pins::{self, Forms, stop_of, with_ended_stop};
 use meridian_flags::stops::Resumption;
+use meridian_model::id_list::IdListName;
 use meridian_model::pin::{Numbered, Pin};
 use meridian_model::published::{Publication, flag_hash};
 use meridian_model::queue::{Intent, ObjectChange};
-use meridian_model::{Format, Release, Version};
+use meridian_model::{EnvironmentRef, Format, Release, Version};
 
-use super::conflicts::{is_untested, must_be_unchanged};
+use super::conflicts::{Expected, is_untested};
 use super::counterparts::in_each_version;
+use super::merges::{OnNewest, on_newest};
 use super::needed_values;
 use super::resumes::Resumes;
 use super::stops::StopRules;
@@ -42,33 +45,95 @@ pub(in crate::writes) struct Bases<'a> {
     pub(super) lost: Option<&'a Arc<Index>>,
 }
 
+/// What the blocking steps need to know, because they cannot borrow from the attempt.
+struct Derivation {
+    at: EnvironmentRef,
+    newest: Source,
+    settled: Option<Source>,
+    expected: Option<Expected>,
+    /// The versions that objects are taken from.
+    old: BTreeMap<Version, Arc<Index>>,
+    lost: Option<Arc<Index>>,
+    /// As in [`OnNewest`].
+    read: Option<Arc<Index>>,
+    pins: Vec<Numbered>,
+    resumes: Resumes,
+    rules: StopRules,
+    keys: Keys,
+    accepted: Accepted,
+    id_lists: Vec<IdListName>,
+    /// Begins the refusal of an unknown object after a restore.
+    restored: String,
+    /// A mirror and a reconciliation copy a switch as it is.
+    disables: bool,
+    deletion_ends_stop: bool,
+    is_dry_run: bool,
+    /// Some regions serve the settled document.
+    has_two_groups: bool,
+    /// Dangles once the client has left, or its deadline has passed.
+    call: Weak<()>,
+}
+
+/// A document that the changes are made on.
+struct Source {
+    version: Version,
+    forms: Forms,
+    /// Begins a refusal, if there are two documents.
+    preface: String,
+}
+
 pub(super) async fn derive(
     attempt: &Attempt<'_>,
     changes: &[NamedChange],
     format: Option<Format>,
     bases: Bases<'_>,
 ) -> Result<Derived, WriteError> {
-    let Attempt { directory, documents, .. } = *attempt;
+    let newest = newest_index(attempt, format, bases).await?;
+    let settled = attempt.documents.base_index(bases.settled).await?;
+    must_have_objects(&attempt.write.at, changes, &newest, settled.as_deref())?;
+    let OnNewest { changes, read, warnings } = on_newest(attempt, changes, bases.newest).await?;
+    let changes =
+        in_each_version(attempt, &changes, settled.into_iter().chain([newest.clone()]).collect()).await?;
+    let call = Arc::new(());
+    let derivation = Derivation::load(attempt, &changes, bases, newest, read, Arc::downgrade(&call)).await?;
+    match attempt.documents.run(move || derivation.run(changes)).await {
+        Ok(mut derived) => {
+            derived.draft.warnings.extend(warnings);
+            Ok(derived)
+        }
+        Err(WriteError::Conflict(Conflict::NeedsValue { doubts, others, .. })) => {
+            let ways = needed_values::ways_forward(attempt, &doubts, &others).await;
+            Err(Conflict::NeedsValue { doubts, others, ways }.into())
+        }
+        Err(error) => Err(error),
+    }
+}
+
+/// Before the first release, that of an empty document in `format`.
+async fn newest_index(
+    attempt: &Attempt<'_>,
+    format: Option<Format>,
+    bases: Bases<'_>,
+) -> Result<Arc<Index>, WriteError> {
     let at = &attempt.write.at;
-    let pins = attempt.pins().all();
-    let is_mirror = attempt.write.options.mirror.is_some();
-    // A mirror and a reconciliation copy a switch as it is.
-    let disables = !is_mirror && bases.lost.is_none();
-    let deletion_ends_stop = !is_mirror && !bases.is_queued && attempt.queued.is_empty();
-    let rules = StopRules::of(attempt);
-    let lost = bases.lost.cloned();
-    let newest = match (documents.base_index(bases.newest).await?, format) {
+    match (attempt.documents.base_index(bases.newest).await?, format) {
         (Some(index), Some(format)) if format != index.format() => {
             let text = format!("{at} has the format {}, not {format}: leave the format out", index.format());
-            return Err(WriteError::Invalid(text));
+            Err(WriteError::Invalid(text))
         }
-        (Some(index), _) => index,
-        (None, Some(format)) => Arc::new(formats::empty_index(format)),
-        (None, None) => return Err(Conflict::NothingPublished(at.clone()).into()),
-    };
-    let settled = documents.base_index(bases.settled).await?;
-    let served: Vec<_> = settled.into_iter().chain([newest.clone()]).collect();
-    let has_flags = served.iter().any(|document| !document.format().is_opaque());
+        (Some(index), _) => Ok(index),
+        (None, Some(format)) => Ok(Arc::new(formats::empty_index(format))),
+        (None, None) => Err(Conflict::NothingPublished(at.clone()).into()),
+    }
+}
+
+fn must_have_objects(
+    at: &EnvironmentRef,
+    changes: &[NamedChange],
+    newest: &Index,
+    settled: Option<&Index>,
+) -> Result<(), WriteError> {
+    let has_flags = settled.is_some_and(|document| !document.format().is_opaque());
     // A stop outlasts the change to a text, so it needs its resume.
     let fits_text =
         |it: &NamedChange| it.change == ObjectChange::Resume || has_flags && it.change.is_switch();
@@ -77,162 +142,192 @@ pub(super) async fn derive(
             "a text has no flags or objects: publish the whole file, or go back with `meridian rollback {at}`"
         )));
     }
-    let changes = in_each_version(attempt, changes, served).await?;
-    // A flag without a stop is served as it is authored, so its first stop need not wait for the lifting of others.
-    let only_adds_stops = changes.iter().all(|it| it.change.is_stop() && stop_of(&pins, &it.name).is_none());
-    let forms = async |release: Option<&Arc<Release>>| match release {
-        Some(release) if !only_adds_stops => attempt.pins().forms(release).await.map(Some),
-        release => Ok(documents.base_index(release).await?.map(Forms::plain)),
-    };
-    let newest = forms(bases.newest).await?.unwrap_or_else(|| Forms::plain(newest));
-    let settled = forms(bases.settled).await?;
-    let compared = forms(bases.compared.and_then(|version| directory.release(at, version))).await?;
-    let mut old = BTreeMap::new();
-    for version in old_versions(&changes) {
-        let release = directory.find_release(at, version)?;
-        old.insert(version, attempt.pins().restored_forms(&release).await?.authored);
-    }
-    let resumes = Resumes::of(attempt, &changes, &pins).await?;
-    let [newest_version, settled_version] =
-        [bases.newest, bases.settled].map(|it| it.map_or(0, |it| it.version));
-    let is_queued = bases.is_queued;
-    let has_two_groups =
-        !is_queued && directory.running_rollout(at).is_some_and(|running| !running.is_last_stage());
-    let [newest_name, settled_name] =
-        bases.newest.zip(bases.settled).map_or_else(Default::default, |(newest, settled)| {
-            [
-                format!("in version {}, which is being rolled out: ", newest.version),
-                format!("in version {}, from before the rollout: ", settled.version),
-            ]
-        });
-    let id_lists = id_lists(attempt.write, directory);
-    let based_on = bases.compared;
-    let since = based_on.map_or(Version::MAX, |version| version.saturating_add(1));
-    let later: Vec<_> = directory.releases(at, since..Version::MAX).cloned().collect();
-    let is_dry_run = attempt.write.options.mode != Mode::Commit;
-    let is_automatic = attempt.write.options.is_automatic;
-    let accepted = attempt.write.options.accepted.clone();
-    let keys = Keys::of(directory, at);
-    let restored = restored::preface(directory, at).unwrap_or_default();
-    // This future is dropped when the client leaves or its deadline passes.
-    let waiting = Arc::new(());
-    let call = Arc::downgrade(&waiting);
-    let environment = at.clone();
-    let derived = documents
-        .run(move || {
-            // With `compared`, an object that was deleted meanwhile is a conflict and not unknown.
-            let versions = || [&newest].into_iter().chain(&settled).chain(&compared);
-            let known = versions().map(|it| &it.authored).chain(versions().map(|it| &it.served)).chain(&lost);
-            let known: Vec<&Index> = known.map(Arc::as_ref).collect();
-            let asked: Vec<_> = changes.iter().map(|named| named.change.clone()).collect();
-            let changes = changes.into_iter().map(|named| {
-                let stopped = resumes.id_of(&named);
-                match (resolve_one(named, &known, &old), stopped) {
-                    // The stop of a nested flag outlasts its flag.
-                    (Err(ObjectError::UnknownFlag { .. }), Some(id)) => {
-                        Ok((id, Change::Resume(Resumption::NONE)))
-                    }
-                    (Err(error @ (ObjectError::Unknown(_) | ObjectError::UnknownFlag { .. })), _) => {
-                        Err(WriteError::Object { error, document: restored.clone() })
-                    }
-                    (Ok((id, Change::Switch(false))), _) if disables => Ok((id, Change::Disable)),
-                    (resolved, _) => Ok(resolved?),
-                }
-            });
-            let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
-            let served: Vec<_> = settled.iter().chain([&newest]).map(|it| &*it.served).collect();
-            rules.choose_values(&mut changes, &asked, &served, lost.as_deref(), &pins)?;
-            let ending = changes.iter().zip(&asked).filter(|(_, asked)| {
-                asked.intent() == Intent::Resume || asked.intent() == Intent::Delete && deletion_ends_stop
-            });
-            let ending: BTreeSet<_> = ending.map(|((id, _), _)| id.clone()).collect();
-            if let Some(version) = based_on {
-                // Nobody ends a stop unseen. A ramp must not raise a share below one, because the resume would serve that.
-                let is_stopped_since = |id: &Id| {
-                    (is_automatic || ending.contains(id))
-                        && stop_of(&pins, id).is_some_and(|pin| pin.version > version)
-                };
-                let then = compared.as_ref().map(|it| &*it.authored);
-                must_be_unchanged(
-                    &changes,
-                    version,
-                    then,
-                    &newest.authored,
-                    &later,
-                    is_automatic,
-                    is_stopped_since,
-                )?;
-            }
-            let suspects = changes
-                .iter()
-                .zip(&asked)
-                .filter(|(_, asked)| **asked != ObjectChange::AsInVersion(settled_version));
-            let mut until_cancelled =
-                suspects.map(|(change, _)| change).take_while(|_| call.strong_count() > 0);
-            if let Some(settled) = &settled
-                && let Some((id, _)) = until_cancelled
-                    .find(|(id, change)| is_untested(id, change, &newest.authored, &settled.authored))
-            {
-                return Err(Conflict::UntestedObject(id.clone()).into());
-            }
-            let options = Options {
-                accepted: &accepted,
-                id_lists: &id_lists,
-                is_cancelled: &|| call.strong_count() == 0,
+    Ok(())
+}
+
+impl Derivation {
+    async fn load(
+        attempt: &Attempt<'_>,
+        changes: &[NamedChange],
+        bases: Bases<'_>,
+        newest: Arc<Index>,
+        read: Option<Arc<Index>>,
+        call: Weak<()>,
+    ) -> Result<Self, WriteError> {
+        let Attempt { directory, documents, write, .. } = *attempt;
+        let at = &write.at;
+        let pins = attempt.pins().all();
+        // A flag without a stop is served as it is authored, so its first stop need not wait for the lifting of others.
+        let only_adds_stops =
+            changes.iter().all(|it| it.change.is_stop() && stop_of(&pins, &it.name).is_none());
+        let source = async |release: Option<&Arc<Release>>, role: &str| -> Result<_, WriteError> {
+            let forms = match release {
+                Some(release) if !only_adds_stops => Some(attempt.pins().forms(release).await?),
+                release => documents.base_index(release).await?.map(Forms::plain),
             };
-            let edit = |old: &Forms, document: &String, ends: &dyn Fn(&Pin) -> bool| {
-                let own = changes.iter().filter_map(|(id, change)| {
-                    let change = match change {
-                        Change::Resume(_) if stop_of(&pins, id).is_some_and(|pin| !ends(pin)) => return None,
-                        Change::Resume(_) => {
-                            resumes.edit(id, &old.authored).unwrap_or_else(|| change.clone())
-                        }
-                        // A flag that only the running rollout has must reach no other region.
-                        Change::Force(_)
-                            if old.served.get(id).is_none() && newest.served.get(id).is_some() =>
-                        {
-                            return None;
-                        }
-                        _ => change.clone(),
-                    };
-                    Some((id.clone(), change))
-                });
-                let own: Vec<_> = own.collect();
-                let refused = |error| WriteError::Object { error, document: document.clone() };
-                let edited = Edited::new(old, pins::edit(old, &pins, ends, &own, options).map_err(refused)?);
-                refuse_unreadable_values(&edited, &own).map_err(refused)?;
-                let whole = own.iter().filter(|(_, it)| matches!(it, Change::Put(_))).map(|(id, _)| id);
-                match with_ended_stop(&old.served, &edited.new_authored, whole, &pins) {
-                    Some(id) => Err(Conflict::EndedStop { at: environment.clone(), id: id.clone() }.into()),
-                    None => Ok::<_, WriteError>(edited),
-                }
-            };
-            let waiting = settled.as_ref().map_or_else(Vec::new, |settled| resumes.waiting(settled, &newest));
-            // The running rollout has ended some stops in its own document.
-            let ends_in_newest = |pin: &Pin| ending.contains(&pin.id) || pin.ends_with.is_some();
-            let ends_in_settled = |pin: &Pin| ending.contains(&pin.id) && !waiting.contains(&pin.id);
-            let newest = edit(&newest, &newest_name, &ends_in_newest)?;
-            let settled = settled.as_ref().map(|it| edit(it, &settled_name, &ends_in_settled)).transpose()?;
-            let publications = publications(
-                &pins,
-                (newest_version, &newest),
-                settled.as_ref().map(|it| (settled_version, it)),
-            );
-            let ids: Vec<_> = changes.iter().map(|(id, _)| id.clone()).collect();
-            let mut draft = Draft::new(newest, settled, &ids);
-            draft.explain(is_dry_run, has_two_groups);
-            keys.review(&mut draft);
-            rules.must_take_effect(&draft, &changes, &asked)?;
-            let uncorrected = resumes.uncorrected(&draft.newest.new);
-            Ok(Derived { draft, ids, changes: asked, ending, waiting, uncorrected, publications })
-        })
-        .await;
-    match derived {
-        Err(WriteError::Conflict(Conflict::NeedsValue { doubts, others, .. })) => {
-            let ways = needed_values::ways_forward(attempt, &doubts, &others).await;
-            Err(Conflict::NeedsValue { doubts, others, ways }.into())
+            Ok(release.zip(forms).map(|(release, forms)| {
+                let version = release.version;
+                let preface = bases.settled.map(|_| format!("in version {version}, {role}: "));
+                Source { version, forms, preface: preface.unwrap_or_default() }
+            }))
+        };
+        let empty = || Source { version: 0, forms: Forms::plain(newest), preface: String::new() };
+        let newest = source(bases.newest, "which is being rolled out").await?.unwrap_or_else(empty);
+        let settled = source(bases.settled, "from before the rollout").await?;
+        let expected = match bases.compared {
+            Some(version) if !only_adds_stops => Some(Expected::of(attempt, version).await?),
+            _ => None,
+        };
+        let mut old = BTreeMap::new();
+        for version in old_versions(changes) {
+            let release = directory.find_release(at, version)?;
+            old.insert(version, attempt.pins().restored_forms(&release).await?.authored);
         }
-        derived => derived,
+        let resumes = Resumes::of(attempt, changes, &pins).await?;
+        let is_mirror = write.options.mirror.is_some();
+        Ok(Self {
+            at: at.clone(),
+            newest,
+            settled,
+            expected,
+            old,
+            lost: bases.lost.cloned(),
+            read,
+            pins,
+            resumes,
+            rules: StopRules::of(attempt),
+            keys: Keys::of(directory, at),
+            accepted: write.options.accepted.clone(),
+            id_lists: id_lists(write, directory),
+            restored: restored::preface(directory, at).unwrap_or_default(),
+            disables: !is_mirror && bases.lost.is_none(),
+            deletion_ends_stop: !is_mirror && !bases.is_queued && attempt.queued.is_empty(),
+            is_dry_run: write.options.mode != Mode::Commit,
+            has_two_groups: !bases.is_queued
+                && directory.running_rollout(at).is_some_and(|running| !running.is_last_stage()),
+            call,
+        })
+    }
+
+    /// This blocks.
+    fn run(self, named: Vec<NamedChange>) -> Result<Derived, WriteError> {
+        let asked: Vec<_> = named.iter().map(|named| named.change.clone()).collect();
+        let changes = self.resolve(named, &asked)?;
+        let ending = changes.iter().zip(&asked).filter(|(_, asked)| {
+            asked.intent() == Intent::Resume || asked.intent() == Intent::Delete && self.deletion_ends_stop
+        });
+        let ending: BTreeSet<_> = ending.map(|((id, _), _)| id.clone()).collect();
+        if let Some(expected) = &self.expected {
+            expected.must_hold(&changes, &self.newest.forms, &self.pins, &ending)?;
+        }
+        self.refuse_untested(&changes, &asked)?;
+
+        let settled = self.settled.as_ref();
+        let waiting = settled.map_or_else(Vec::new, |it| self.resumes.waiting(&it.forms, &self.newest.forms));
+        // The running rollout has ended some stops in its own document.
+        let ends_in_newest = |pin: &Pin| ending.contains(&pin.id) || pin.ends_with.is_some();
+        let ends_in_settled = |pin: &Pin| ending.contains(&pin.id) && !waiting.contains(&pin.id);
+        let new_newest = self.edit(&self.newest, &changes, &ends_in_newest)?;
+        let new_settled = settled.map(|it| self.edit(it, &changes, &ends_in_settled)).transpose()?;
+        let publications = publications(
+            &self.pins,
+            (self.newest.version, &new_newest),
+            settled.map(|it| it.version).zip(new_settled.as_ref()),
+        );
+
+        let ids: Vec<_> = changes.iter().map(|(id, _)| id.clone()).collect();
+        let mut draft = Draft::new(new_newest, new_settled, &ids);
+        draft.explain(self.is_dry_run, self.has_two_groups);
+        self.keys.review(&mut draft);
+        self.rules.must_take_effect(&draft, &changes, &asked)?;
+        let uncorrected = self.resumes.uncorrected(&draft.newest.new);
+        Ok(Derived { draft, ids, changes: asked, ending, waiting, uncorrected, publications })
+    }
+
+    /// Gives each change its id, and each stop its value.
+    fn resolve(
+        &self,
+        named: Vec<NamedChange>,
+        asked: &[ObjectChange],
+    ) -> Result<Vec<(Id, Change)>, WriteError> {
+        // An object that was deleted meanwhile is a conflict, and not unknown.
+        let expected = self.expected.iter().flat_map(|expected| &expected.then);
+        let versions = [&self.newest].into_iter().chain(&self.settled).map(|it| &it.forms).chain(expected);
+        let known = versions.clone().map(|it| &it.authored).chain(versions.map(|it| &it.served));
+        let known: Vec<&Index> = known.chain(&self.read).chain(&self.lost).map(Arc::as_ref).collect();
+        let changes = named.into_iter().map(|named| {
+            let stopped = self.resumes.id_of(&named);
+            match (resolve_one(named, &known, &self.old), stopped) {
+                // The stop of a nested flag outlasts its flag.
+                (Err(ObjectError::UnknownFlag { .. }), Some(id)) => {
+                    Ok((id, Change::Resume(Resumption::NONE)))
+                }
+                (Err(error @ (ObjectError::Unknown(_) | ObjectError::UnknownFlag { .. })), _) => {
+                    Err(WriteError::Object { error, document: self.restored.clone() })
+                }
+                (Ok((id, Change::Switch(false))), _) if self.disables => Ok((id, Change::Disable)),
+                (resolved, _) => Ok(resolved?),
+            }
+        });
+        let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
+        let served: Vec<_> = self.settled.iter().chain([&self.newest]).map(|it| &*it.forms.served).collect();
+        self.rules.choose_values(&mut changes, asked, &served, self.lost.as_deref(), &self.pins)?;
+        Ok(changes)
+    }
+
+    fn refuse_untested(&self, changes: &[(Id, Change)], asked: &[ObjectChange]) -> Result<(), Conflict> {
+        let Some(settled) = &self.settled else { return Ok(()) };
+        let suspects = changes
+            .iter()
+            .zip(asked)
+            .filter(|(_, asked)| **asked != ObjectChange::AsInVersion(settled.version));
+        let mut suspects = suspects.map(|(change, _)| change).take_while(|_| !self.is_cancelled());
+        let (newest, settled) = (&self.newest.forms.authored, &settled.forms.authored);
+        match suspects.find(|(id, change)| is_untested(id, change, newest, settled)) {
+            Some((id, _)) => Err(Conflict::UntestedObject(id.clone())),
+            None => Ok(()),
+        }
+    }
+
+    /// Makes the changes on one document. `ends` selects the stops that the result is not to have.
+    fn edit(
+        &self,
+        Source { forms: old, preface, .. }: &Source,
+        changes: &[(Id, Change)],
+        ends: &dyn Fn(&Pin) -> bool,
+    ) -> Result<Edited, WriteError> {
+        let own = changes.iter().filter_map(|(id, change)| {
+            let change = match change {
+                Change::Resume(_) if stop_of(&self.pins, id).is_some_and(|pin| !ends(pin)) => return None,
+                Change::Resume(_) => self.resumes.edit(id, &old.authored).unwrap_or_else(|| change.clone()),
+                // A flag that only the running rollout has must reach no other region.
+                Change::Force(_)
+                    if old.served.get(id).is_none() && self.newest.forms.served.get(id).is_some() =>
+                {
+                    return None;
+                }
+                _ => change.clone(),
+            };
+            Some((id.clone(), change))
+        });
+        let own: Vec<_> = own.collect();
+        let options = Options {
+            accepted: &self.accepted,
+            id_lists: &self.id_lists,
+            is_cancelled: &|| self.is_cancelled(),
+        };
+        let refused = |error| WriteError::Object { error, document: preface.clone() };
+        let edited = Edited::new(old, pins::edit(old, &self.pins, ends, &own, options).map_err(refused)?);
+        refuse_unreadable_values(&edited, &own).map_err(refused)?;
+        let whole = own.iter().filter(|(_, it)| matches!(it, Change::Put(_))).map(|(id, _)| id);
+        match with_ended_stop(&old.served, &edited.new_authored, whole, &self.pins) {
+            Some(id) => Err(Conflict::EndedStop { at: self.at.clone(), id: id.clone() }.into()),
+            None => Ok(edited),
+        }
+    }
+
+    fn is_cancelled(&self) -> bool {
+        self.call.strong_count() == 0
     }
 }
 

@@ -7,7 +7,7 @@ use meridian_api::views::{Changed, ChangedObjects, FindingView, Stop};
 use meridian_client::proto::admin::object_change::Change;
 use meridian_client::proto::admin_v2::options::Pace;
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{Mode, Objects, Options, Origin, Timing, WhenBusy};
+use meridian_client::proto::admin_v2::{Mode, Objects, Options, Origin, Reading, Timing, WhenBusy};
 use meridian_client::proto::{reason, rule};
 use meridian_client::{Client, DetailedError, Error, with_details};
 use serde::Serialize;
@@ -61,6 +61,9 @@ pub struct Terms {
     pub(super) validate_only: bool,
     #[command(flatten)]
     retry: Retry,
+    /// The version in which the objects were read, if the leader is to merge the change with those since.
+    #[arg(skip)]
+    pub(super) read_version: Option<u64>,
     /// The revision of the API that the change needs, if the client cannot tell.
     #[arg(skip)]
     pub(super) needs: u32,
@@ -70,6 +73,11 @@ impl Terms {
     pub(super) fn options(&self, based_on: u64) -> Options {
         let mut options = self.overrides.options(self.message.clone());
         options.based_on = based_on;
+        if let Some(version) = self.read_version {
+            let mut reading = Reading::default();
+            reading.version = version;
+            options.readings.push(reading);
+        }
         options.pace = self.now.then_some(Pace::Now(true));
         options.timing = self.timing.as_deref().cloned();
         if let Some(at_ms) = self.at {
@@ -79,7 +87,7 @@ impl Terms {
     }
 }
 
-/// `based_on` is the version that the operator has read, or 0.
+/// `based_on` is the version in which the objects must be as in the newest, or 0.
 pub(super) async fn send(
     client: &Client,
     at: &EnvironmentName,

@@ -88,10 +88,8 @@ pub(crate) fn run(args: &Args) -> anyhow::Result<bool> {
 fn first_violation(program: &Path, bug: &Bug, seeds: u64) -> anyhow::Result<Option<(u64, String)>> {
     let others = (1..=seeds).filter(|seed| *seed != bug.seed);
     for seed in std::iter::once(bug.seed).chain(others).take(usize::try_from(seeds)?) {
-        let mut run = soak::command(
-            program,
-            Run { seed, scene: bug.scene, writes: false, liveness: bug.liveness },
-        );
+        let mut run =
+            soak::command(program, Run { seed, scene: bug.scene, writes: false, liveness: bug.liveness });
         let Output { status, stdout, .. } =
             run.env(VARIABLE, bug.name).output().context("cannot start a run")?;
         let output = String::from_utf8_lossy(&stdout);

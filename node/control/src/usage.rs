@@ -1,8 +1,8 @@
 //! Judges whether a flag was used in a period. Missing evidence is never taken for missing use (ADR 0063).
 
+use meridian_flags::mitigation::is_group_of_users;
 use meridian_flags::objects::payload::Selection;
 use meridian_flags::objects::{Index, Object, Type};
-use meridian_flags::stop_values::is_group_of_users;
 use meridian_model::{KeyKind, SdkKey, Shown};
 use meridian_proto::text::utc;
 use meridian_serve::adoption::{Gathered, MAX_ID_BYTES, Span, Subject};

@@ -55,7 +55,7 @@ fn words(remedy: Remedy, objection: &Objection, command: Command, at: &str) -> O
     let Objection { names, version, switches_on, .. } = objection;
     let each =
         |option: &str| names.iter().map(|id| format!(" {option}{}", shell_word(id))).collect::<String>();
-    let undo = if *switches_on { "to undo it, which switches the flag on" } else { "to undo it" };
+    let undo = if *switches_on { "to undo it, which may switch the flag on" } else { "to undo it" };
     Some(match (remedy, command) {
         (Remedy::Correct, _) if objection.reason == reason::REVERTED_BEFORE => "correct the file".to_owned(),
         (Remedy::Correct, Command::List) => "copy the change into the file".to_owned(),

@@ -5,7 +5,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use meridian_model::Shown;
 use meridian_model::pin::{Field, ValueHash};
 
 use crate::edits::{self, Change};
@@ -36,8 +35,8 @@ pub enum Merged {
     Sent,
     /// The JSON for [`Change::Put`]. It is `null` if the object stays deleted.
     Text(String),
-    /// The fields that both have changed. Empty for the whole object.
-    Conflict(Vec<String>),
+    /// The paths of the fields that both have changed. There is none for the whole object.
+    Conflict(Vec<Vec<String>>),
 }
 
 /// The fields of an object that colleagues have edited, each with the hashes of its old value.
@@ -130,8 +129,7 @@ pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
         fields = merge_fields(id, &edited, &mine, &theirs);
     }
     if !fields.conflicts.is_empty() {
-        let named = fields.conflicts.iter().filter(|path| !path.is_empty());
-        return Merged::Conflict(named.map(|path| Shown(&path.join(".")).to_string()).collect());
+        return Merged::Conflict(fields.conflicts.into_iter().filter(|path| !path.is_empty()).collect());
     } else if fields.merged == mine.on && !is_switched {
         return Merged::Sent;
     }
@@ -150,19 +148,19 @@ pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
     })
 }
 
-/// The objects in which `sent` brings back a value that the change from `then` to `current` has replaced, unless that only
+/// The objects in which `sent` brings back a value that the change from `before` to `after` has replaced, unless that only
 /// moves users to the safe value. This blocks.
-pub fn undone(then: &Index, current: &Index, sent: &Index) -> Vec<Id> {
+pub fn undone([before, after]: [&Index; 2], current: &Index, sent: &Index) -> Vec<Id> {
     let compass = Compass::new(&[]);
-    let changed = changed_ids(then, current).into_iter().map(|changed| changed.id);
+    let changed = changed_ids(before, after).into_iter().map(|changed| changed.id);
     let is_undone = |id: &Id| {
-        let [before, now, next] = [then, current, sent].map(|index| ObjectValue::of(index, id));
+        let [old, new, now, next] = [before, after, current, sent].map(|index| ObjectValue::of(index, id));
         // A file without the flag has no old value, unless the flag is new.
-        let is_back = |field: &Field| {
-            next.has(&field.path, field.was) && (next.root().is_some() || field.path.is_empty())
+        let is_back = |Field { path, was }: &Field| {
+            next.has(path, *was) && !now.has(path, *was) && (next.root().is_some() || path.is_empty())
         };
         now.digest() != next.digest()
-            && before.fields_changed_in(&now).iter().any(is_back)
+            && old.fields_changed_in(&new).iter().any(is_back)
             && !compass.is_safer(current, sent, id)
     };
     changed.filter(|id| current.differs(sent, id) && is_undone(id)).collect()

@@ -5,18 +5,19 @@
 mod users;
 
 use std::cell::Cell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_model::Format;
 use meridian_model::pin::Pin;
 
 use crate::formats::safe_value;
 use crate::json::{Kind, Node};
-use crate::objects::{Id, Index, Object, SafeValue, changed_ids, differs_in_value, nested, switch};
+use crate::objects::{
+    Connection, Id, Index, Object, SafeValue, changed_ids, differs_in_value, nested, switch,
+};
 use crate::rule_model::grammar::compact;
 use crate::rule_model::{Reach, State};
 use crate::rules;
-use crate::stop_values::{is_group_of_users, may_launch_another};
 use crate::stops::{Stop, is_inverted, is_running_experiment};
 
 /// The text that a [`Compass`] compares, because an abort waits for it. Further rules are not classified.
@@ -71,6 +72,35 @@ fn is_for_nobody(index: &Index, id: &Id) -> bool {
 /// Whether switching this flag off gives all users its known safe value, and launches no other flag.
 pub fn is_safe_when_off(index: &Index, id: &Id) -> bool {
     known_safe_value(index, id).as_deref() == Some("false") && !may_launch_another(index, id, "false")
+}
+
+/// Whether a stop of this flag with this value could give users another flag, also through flags in between.
+pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
+    /// Bounds the work, because each reference reads the rules of a flag. Further ones count as a launch.
+    const MAX_REFERENCES: usize = 100;
+    let mut seen = BTreeSet::from([id]);
+    let mut open: Vec<_> = index.references_to(id).collect();
+    for _ in 0..MAX_REFERENCES {
+        let Some(reference) = open.pop() else { return false };
+        let may_open = match reference.connection {
+            // A parameter store only has a value for each state of the gate.
+            _ if index.get(&reference.from).is_some_and(|from| from.enabled.is_none()) => continue,
+            Connection::Fails | Connection::Reads => true,
+            Connection::Passes => value != "false" || rules::keeps_out(index, &reference.from, &reference.to),
+            _ => continue,
+        };
+        if may_open {
+            return true;
+        } else if seen.insert(&reference.from) {
+            open.extend(index.references_to(&reference.from));
+        }
+    }
+    true
+}
+
+/// Such a gate has no safe value, because rules also use it to keep users out.
+pub fn is_group_of_users(object: &Object) -> bool {
+    ["segment", "holdout"].contains(&&*object.kind)
 }
 
 impl<'a> Compass<'a> {

@@ -1,15 +1,14 @@
 //! Chooses the value of a stop. It never guesses, because a flag's default may be the very value that causes the incident.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use meridian_model::pin::Numbered;
 
 pub use crate::formats::safe_value::declared;
 use crate::json::Node;
-use crate::objects::{Connection, Id, Index, Object, ObjectError, SAFE_VALUE, SafeValue, why_no_flag};
+use crate::mitigation::{is_group_of_users, may_launch_another};
+use crate::objects::{Id, Index, Object, ObjectError, SAFE_VALUE, SafeValue, why_no_flag};
 use crate::pins::held;
-use crate::rules;
 use crate::stops::{Stop, is_inverted};
 
 /// Why a flag cannot be stopped without a value.
@@ -104,33 +103,4 @@ pub fn choose(
         Ok(stop) => Choice::Known(Stop::named(&[first], id, &stop.value.json)?),
         Err(doubt) => Choice::Unknown(doubt),
     })
-}
-
-/// Whether a stop of this flag with this value could give users another flag, also through flags in between.
-pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
-    /// Bounds the work, because each reference reads the rules of a flag. Further ones count as a launch.
-    const MAX_REFERENCES: usize = 100;
-    let mut seen = BTreeSet::from([id]);
-    let mut open: Vec<_> = index.references_to(id).collect();
-    for _ in 0..MAX_REFERENCES {
-        let Some(reference) = open.pop() else { return false };
-        let may_open = match reference.connection {
-            // A parameter store only has a value for each state of the gate.
-            _ if index.get(&reference.from).is_some_and(|from| from.enabled.is_none()) => continue,
-            Connection::Fails | Connection::Reads => true,
-            Connection::Passes => value != "false" || rules::keeps_out(index, &reference.from, &reference.to),
-            _ => continue,
-        };
-        if may_open {
-            return true;
-        } else if seen.insert(&reference.from) {
-            open.extend(index.references_to(&reference.from));
-        }
-    }
-    true
-}
-
-/// Such a gate has no safe value, because rules also use it to keep users out.
-pub fn is_group_of_users(object: &Object) -> bool {
-    ["segment", "holdout"].contains(&&*object.kind)
 }

@@ -21,11 +21,20 @@ const RECENT_DRAFTS: usize = 4;
 struct Console {
     at: Fixture,
     format: &'static str,
+    token: String,
 }
 
 impl Console {
     fn new(name: &str, format: &'static str) -> Self {
-        let console = Self { at: Fixture::empty(&format!("colleagues-{name}-{format}")), format };
+        let project = format!("colleagues-{name}-{format}");
+        let at = Fixture::empty(&project);
+        // A token may have only two waiting dry runs, and other tests share that of the admin.
+        let token = at
+            .run(&format!("operator create {project} --role publisher --project {project}"))
+            .ok()
+            .trim()
+            .to_owned();
+        let console = Self { at, format, token };
         let mut first = json!({"format": format});
         for name in FLAGS {
             if format == "json" {
@@ -51,7 +60,7 @@ impl Console {
     fn ask(&self, route: &str, query: &str, body: Option<&Value>) -> (u16, Value) {
         let (address, path) =
             (&self.at.cluster.admin["solo"], format!("/{route}/{}{query}", self.at.environment));
-        let header = format!("authorization: Bearer {}", self.at.cluster.operator_token);
+        let header = format!("authorization: Bearer {}", self.token);
         let (status, text) = match body {
             Some(body) => http_post_with(address, &path, &[&header], &body.to_string()),
             None => http_get_with(address, &path, &[&header]),
@@ -251,7 +260,8 @@ impl Team {
             // A dry run knows how each format writes the edit.
             let (_, (_, preview)) = console.review(&draft.json);
             draft.json = serde_json::from_str(&console.at.run(&format!("flag get ENV {name}")).ok()).unwrap();
-            draft.json[id] = serde_json::from_str(preview["changed"][0]["text"].as_str().unwrap()).unwrap();
+            let text = preview["changed"][0]["text"].as_str().unwrap_or_else(|| panic!("{preview}"));
+            draft.json[id] = serde_json::from_str(text).unwrap();
         }
         draft
     }
@@ -273,7 +283,13 @@ impl Team {
     }
 
     fn set(&mut self, draft: &Draft, is_conflict: bool) {
-        let output = self.console.at.admin.with_file("flag set ENV FILE", &draft.json);
+        // One's own later change is never merged into a file.
+        let project = format!("colleagues-team-{}", self.console.format);
+        let author = self
+            .console
+            .at
+            .operator(&format!("{project}-{} --role publisher --project {project}", self.log.len()));
+        let output = author.with_file("flag set ENV FILE", &draft.json);
         self.log.push(format!("flag set {}\n  {}{}", draft.json, output.stdout, output.stderr));
         self.check(output.code == if is_conflict { 4 } else { 0 }, "exactly a conflict is refused");
         if !is_conflict {
@@ -393,7 +409,9 @@ fn flag_that_a_colleague_has_deleted_returns_only_by_a_decision() {
         let console = Console::new("deleted", format);
         let (id, mut draft) = (console.id("cart"), described(&console, "mine"));
         let file = console.at.run("flag get ENV cart search").ok();
-        console.at.run("flag delete ENV cart").ok();
+        let project = format!("colleagues-deleted-{format}");
+        let colleague = console.at.operator(&format!("{project}-bob --role publisher --project {project}"));
+        colleague.run("flag delete ENV cart").ok();
 
         console.at.write("untouched", file);
         console.at.run("flag set ENV DIR/untouched").says(&["unchanged"]);

@@ -118,7 +118,7 @@ fn only_agreement_of_files_ends_kill_switch() {
     at.run("flag disable ENV cart --message INC-1").ok();
     at.write(".fix", without_cart(shop(10, 2)));
     at.run("publish ENV DIR/.fix --format json").ok();
-    at.says("apply DIR", 0, &["entry/cart: it stays off", "INC-1"]);
+    at.keeps("apply DIR", &["entry/cart: it stays off", "INC-1"]);
 
     commit(&at, without_cart(shop(10, 2))).says("plan DIR", 0, &["other pins: entry/cart (off)"]);
     at.says("apply DIR", 0, &["the pin of entry/cart has ended"]);
@@ -131,7 +131,7 @@ fn kill_switch_outlasts_aborted_apply_over_it() {
     at.run("flag disable ENV cart --now --reason INC-1").ok();
     at.run("apply DIR --over cart").ok();
     at.run("rollout abort ENV --reason early").ok();
-    at.says("apply DIR --again", 0, &["entry/cart: it stays off", "INC-1"]);
+    at.keeps("apply DIR --again", &["entry/cart: it stays off", "INC-1"]);
     assert_eq!(at.served(), without_cart(shop(10, 1)));
 }
 

@@ -45,7 +45,7 @@ fn gitops_document_needs_again_after_second_abort_and_after_replacement() {
     at.run("publish ENV DIR/fix.json --format json --replace --again").ok();
     at.finish_rollout();
     at.run("apply DIR").fails(5, &["--again"]);
-    at.says("apply DIR --again", 0, &["by hand in version 8"]);
+    at.keeps("apply DIR --again", &["by hand in version 8"]);
 }
 
 #[test]
@@ -87,7 +87,7 @@ fn gitops_switch_in_rollout_survives_its_end_and_its_revert() {
     assert_eq!(apply(2, true, "").ok(), "");
     at.says("plan DIR", 0, &["on its way", "is missing a manual change"]);
     at.finish_rollout();
-    at.says("apply DIR --over v", 0, &["entry/grün: it stays off", "`--over v` has no effect"]);
+    at.keeps("apply DIR --over v", &["entry/grün: it stays off", "`--over v` has no effect"]);
     apply(2, true, " --over v,grün").ok();
     at.finish_rollout();
 
@@ -117,7 +117,7 @@ fn gitops_recognizes_each_kind_of_change() {
         ("rollback ENV a --to 1", "a"),
     ] {
         at.run(&format!("object {change}")).ok();
-        at.says("apply DIR", 0, &[&format!("changed entry/{name} by hand in version")]);
+        at.keeps("apply DIR", &[&format!("changed entry/{name} by hand in version")]);
         at.says(&format!("plan DIR --over {name}"), 2, &["has --over"]);
         at.run(&format!("apply DIR --over {name}")).ok();
     }

@@ -70,8 +70,10 @@ fn wait_lets_queue_go_first_and_keeps_its_change() {
         at.finish_rollout();
         await_version(&at, 3);
         at.finish_rollout();
+        await_version(&at, 4);
+        at.finish_rollout();
     });
-    assert!(said.code == 4 && said.stderr.contains("--over entry/cart"), "{said:#?}");
+    assert!(said.code == 0 && said.stdout.contains("entry/cart: it stays off"), "{said:#?}");
 }
 
 #[test]

@@ -361,7 +361,7 @@ fn over_says_that_it_switches_a_flag_on() {
     site.at.run("flag disable ENV cart").ok();
     file["cart"]["title"] = "in git".into();
     site.apply(&file, "")
-        .fails(4, &["switched entry/cart off", "switches the flag on, add: --over entry/cart"]);
+        .fails(4, &["switched entry/cart off", "may switch the flag on, add: --over entry/cart"]);
     let output = site.apply(&file, "--over cart");
     assert!(output.stdout.contains("may switch the flag on"), "{}", output.stdout);
     assert_eq!(site.at.served(), file);
@@ -385,6 +385,60 @@ fn publish_does_not_undo_that_of_a_colleague() {
         site.put(&mut bobs, "invoices", Some(site.new_flag("invoices")));
         site.authors[0].with_file("publish ENV FILE", &bobs).ok();
     }
+}
+
+#[test]
+fn later_versions_do_not_expose_the_publish_of_a_colleague() {
+    let site = Site::new("later", "json");
+    let [ann, bob, _] = &site.authors;
+    let mut bobs = site.at.served();
+    let mut anns = bobs.clone();
+    for flag in ["cart", "search"] {
+        anns[flag]["title"] = "new".into();
+        ann.with_file("publish ENV FILE", &anns).ok();
+    }
+    ann.run("flag disable ENV banner").ok();
+    bobs["search"]["title"] = "new".into();
+    bob.with_file("publish ENV FILE --keep-pins", &bobs)
+        .fails(4, &["entry/cart", "version 2", "--expect-version 4"]);
+}
+
+#[test]
+fn commit_can_change_what_git_has_taken_over() {
+    for (name, has_policy) in [("part", false), ("staged", true)] {
+        let at = Fixture::staged(name, "json", "{}");
+        let apply = |pool: u32, wait: u32, x: u32| {
+            at.write("ENV.json", json!({"db": {"pool": pool, "wait": wait}, "x": x}));
+            at.run("apply DIR").ok();
+        };
+        if !has_policy {
+            at.run("rollout use ENV now").ok();
+        }
+        apply(1, 1, 1);
+        if has_policy {
+            at.finish_rollout();
+        }
+        let edit = json!({"entry/db": {"pool": 3, "wait": 9}});
+        at.admin.with_file("flag set ENV FILE --merge --now --reason slow", &edit).ok();
+        // Git takes over a part of the edit, or all of it in a rollout that the next commit aborts.
+        let wait = if has_policy { 9 } else { 1 };
+        apply(3, wait, 2);
+        apply(1, wait, 3);
+        if has_policy {
+            at.finish_rollout();
+        }
+        assert_eq!(at.served(), json!({"db": {"pool": 1, "wait": 9}, "x": 3}), "{name}");
+    }
+}
+
+#[test]
+fn saved_flag_that_undoes_its_own_change_is_not_ignored() {
+    let site = Site::new("resent", "json");
+    let mut saved: Value = serde_json::from_str(&site.at.run("flag get ENV cart").ok()).unwrap();
+    let first = saved.clone();
+    saved["entry/cart"]["title"] = "new".into();
+    site.at.admin.with_file("flag set ENV FILE", &saved).ok();
+    site.at.admin.with_file("flag set ENV FILE", &first).fails(4, &["a change of your own"]);
 }
 
 #[test]

@@ -235,8 +235,7 @@ fn apply_over_an_edit_leaves_the_stop_of_its_flag() {
     at.run("apply DIR").ok();
     at.run("flag ramp ENV cart 5").ok();
     at.run("flag stop ENV cart --now --reason INC-7").ok();
-    at.says("plan DIR", 2, &["INC-7", "--over gate/cart"]);
-    at.run("apply DIR").fails(4, &["by hand", "--over gate/cart"]);
+    at.keeps("apply DIR", &["by hand", "INC-7"]);
     at.run("apply DIR --over gate/cart").says(&["INC-7", "pin/kept"]);
     assert_eq!(at.served()["feature_gates"]["cart"]["enabled"], false);
 }

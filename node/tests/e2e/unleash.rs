@@ -237,5 +237,5 @@ fn unleash_file_in_git_applies_and_keeps_a_kill_switch() {
     run(&cluster, "flag disable shop/flags web --now --reason outage");
     fs::write(&path, document(&["web", "app"])).unwrap();
     let stopped = cluster.meridian(&["apply", root]);
-    assert!(stopped.code != 0 && (stopped.stdout + &stopped.stderr).contains("feature/web"));
+    assert!(stopped.ok().contains("feature/web: it stays off"));
 }

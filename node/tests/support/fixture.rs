@@ -80,6 +80,17 @@ impl Fixture {
         assert!(said.code == code && parts.iter().all(|part| said.stdout.contains(part)), "{said:#?}");
     }
 
+    /// Asserts that an `apply` succeeds, and that it lists pinned changes which stay.
+    #[track_caller]
+    pub(crate) fn keeps(&self, line: &str, parts: &[&str]) {
+        let said = self.run(line);
+        let text = format!("{}{}", said.stdout, said.stderr);
+        assert!(
+            said.code == 0 && parts.iter().chain(&["pin/kept"]).all(|part| text.contains(part)),
+            "{said:#?}"
+        );
+    }
+
     pub(crate) fn path(&self, name: &str) -> PathBuf {
         self.directory.path().join(name.replace("ENV", &self.environment))
     }

@@ -226,9 +226,11 @@ impl Model {
             ("no-rollout" | "rollout-moved", What::Abort) => self.stage.is_none(),
             ("rollout-moved" | "no-earlier-version", What::Rollback(None)) => true,
             ("version-conflict", _) => {
-                let previous = self.history.values().nth_back(1);
-                let undoes_publish = matches!((what, previous), (What::Document(sent), Some(previous))
-                    if differences(previous, &self.newest()).iter().any(|it| sent.get(it) == previous.get(it)));
+                let newest = self.newest();
+                let is_older = |sent: &Values, old: &Values| {
+                    differences(old, &newest).iter().any(|field| sent.get(field) == old.get(field))
+                };
+                let undoes_publish = matches!(what, What::Document(sent) if self.history.values().any(|old| is_older(sent, old)));
                 options.expect_version.map_or(undoes_publish && !write.is_source, |it| it != self.version())
             }
             ("id-list-conflict", What::List { expected, .. }) => *expected != self.list,

@@ -37,7 +37,13 @@ impl Protections {
     }
 
     /// Fails if a file that has replaced `newest` by `result` has undone something without an override.
-    pub(super) fn judge_file(&self, write: &Write, newest: &Values, result: &Values, has_returned: impl Fn(Field) -> bool) -> Result<()> {
+    pub(super) fn judge_file(
+        &self,
+        write: &Write,
+        newest: &Values,
+        result: &Values,
+        has_returned: impl Fn(Field) -> bool,
+    ) -> Result<()> {
         for field in differences(newest, result).into_iter().filter(|field| !write.overrides(field.object)) {
             let value = result.get(&field).copied();
             // A mirror's source may delete a flag, and switch it off.
@@ -45,7 +51,10 @@ impl Protections {
                 continue;
             }
             let is_own = |publisher: &Option<&str>| !write.is_source && *publisher == Some(write.by);
-            ensure!(self.held.get(&field).is_none_or(is_own) || write.merges() && has_returned(field), "`{write}` undoes the edit of {field:?}");
+            ensure!(
+                self.held.get(&field).is_none_or(is_own) || write.merges() && has_returned(field),
+                "`{write}` undoes the edit of {field:?}"
+            );
             ensure!(
                 write.options.again || !self.barred.contains(&(field, value)),
                 "`{write}` brings back {field:?} as {value:?}"

@@ -5,7 +5,7 @@ import { copyable, h } from "../html.js";
 /** @import {Changed, Listing} from "../types.js" */
 
 const WORDS = {
-  git: ["Git owns this environment. ", "After an edit here, its pipeline is refused until git has the same change."],
+  git: ["Git owns this environment. ", "An edit here stays, and its pipeline refuses a commit that conflicts with it."],
   mirror: ["A mirror owns this environment. ", "Edit at its source. An edit here stays pinned until the source has the same change."],
 };
 

@@ -66,9 +66,9 @@ fn of_one(text: String, objection: &Objection) -> Status {
             });
             return with_findings(code, reason, text, &findings.chain(unheld).collect::<Vec<_>>());
         }
-        Objection::Overwrites { release, .. } => {
+        Objection::Overwrites { head, .. } => {
             let reason = reason::VERSION_CONFLICT.to_owned();
-            let conflict = admin::Refusal { reason, findings: Vec::new(), current_version: release.version };
+            let conflict = admin::Refusal { reason, findings: Vec::new(), current_version: *head };
             return status::refused(code, text, conflict);
         }
         Objection::Schema(findings) => {

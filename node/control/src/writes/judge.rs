@@ -26,9 +26,11 @@ pub(super) async fn objections(
     let Attempt { write, directory, sender, .. } = *attempt;
     let unchecked = std::mem::take(&mut proposal.unchecked);
     let Errors { of_schemas, of_checks } = check(attempt, &unchecked, &mut proposal.receipt.warnings).await?;
-    let overwrites = match (unchecked.first(), write.kind()) {
-        (Some(file), Kind::Document) if let Some(unseen) = overwriting::unseen_publish(attempt) => {
-            Box::pin(overwriting::objection(attempt, unseen, &file.document)).await?
+    let unseen =
+        if write.kind() == Kind::Document { overwriting::unseen_publishes(attempt) } else { Vec::new() };
+    let overwrites = match unchecked.first() {
+        Some(file) if !unseen.is_empty() => {
+            Box::pin(overwriting::objection(attempt, &unseen, &file.document)).await?
         }
         _ => None,
     };

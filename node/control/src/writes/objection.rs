@@ -8,7 +8,7 @@ use std::sync::Arc;
 use meridian_flags::findings::Finding;
 use meridian_flags::objects::Id;
 use meridian_model::pin::{Cause, Pin};
-use meridian_model::{EnvironmentRef, Refusal, Release, Shown};
+use meridian_model::{EnvironmentRef, Refusal, Release, Shown, Version};
 use meridian_proto::admin_v2::Remedy;
 use meridian_serve::auth::PermissionError;
 
@@ -35,11 +35,12 @@ pub(crate) enum Objection {
     },
     /// A policy-only token would undo a colleague's kill switch.
     Guarded(PermissionError),
-    /// A file would undo a colleague's publish in these objects.
+    /// A file would undo a colleague's publish in these objects. `head` is the newest version.
     Overwrites {
         at: EnvironmentRef,
         release: Arc<Release>,
         ids: Vec<Id>,
+        head: Version,
     },
     OffAtSource {
         at: EnvironmentRef,
@@ -145,7 +146,7 @@ impl Objection {
                 format!("{at} is left as it is, because {}{more}", describe_pin(&pins[0]))
             }
             Self::Guarded(lack) => lack.to_string(),
-            Self::Overwrites { at, release, ids } => format!(
+            Self::Overwrites { at, release, ids, .. } => format!(
                 "{at} is left as it is, because the file would undo the change of {} that {} has published in version {}",
                 first_of(ids),
                 release.author,
@@ -182,7 +183,10 @@ impl Objection {
                 vec![Remedy::Again]
             }
             Self::Pinned { remedies, .. } => remedies.clone(),
-            Self::Overwrites { .. } => vec![Remedy::Correct, Remedy::Rollback, Remedy::ExpectVersion],
+            Self::Overwrites { release, head, .. } if release.version == *head => {
+                vec![Remedy::Correct, Remedy::Rollback, Remedy::ExpectVersion]
+            }
+            Self::Overwrites { .. } => vec![Remedy::Correct, Remedy::ExpectVersion],
             Self::Unaccepted { may_accept: true, .. } => vec![Remedy::Accept],
             Self::Unaccepted { may_accept: false, .. } => vec![Remedy::Colleague],
             Self::NeedsApproval { way: WayToApproval::Queue, .. } => vec![Remedy::Queue],
@@ -241,10 +245,9 @@ impl Objection {
                     "; after this write, {id} {problem}, or end the kill switch with `meridian flag resume {at} {id}`"
                 )
             }
-            Self::Overwrites { at, release, .. } => format!(
-                ": copy that change into the file, undo it with `meridian rollback {at}`, or add --expect-version {}",
-                release.version
-            ),
+            Self::Overwrites { head, .. } => {
+                format!(": copy that change into the file, or add --expect-version {head}")
+            }
             Self::OffAtSource { at, has_pin, .. } => {
                 let pin = format!(" and end its pin with `meridian pin remove {at} ID --reason TEXT`");
                 let pin = if *has_pin { &pin } else { "" };

@@ -16,6 +16,7 @@ mod undo;
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
+use meridian_flags::findings::rule;
 use meridian_flags::formats::change::Content;
 use meridian_flags::objects::Index;
 use meridian_model::queue::ObjectChange;
@@ -114,6 +115,7 @@ pub(super) async fn propose_with_lost(
     {
         let mut receipt = Receipt::new(Effect::Unchanged, environment.head);
         receipt.revision = attempt.revision;
+        receipt.warnings.extend(draft.warnings.iter().filter(|it| it.rule == rule::OBJECTS_MERGED).cloned());
         receipt.settled_version = bases.settled.map_or(environment.head, |settled| settled.version);
         return with_facts(attempt, derived, None, receipt).await;
     }

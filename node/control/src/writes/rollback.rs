@@ -167,8 +167,26 @@ async fn take_back(
             running.and(directory.settled(at)).ok_or_else(|| Refusal::RolloutMoved(at.to_string()))?;
         receipt.release = Some(draft_copy(attempt, settled, version));
     }
-    let facts = Some(pins.record(pin_check, &mut receipt));
-    Ok(Proposal { pins: met, ..Proposal::new(Some(mutation), facts, receipt) })
+    let taken_over = taken_over_by_git(attempt, &pin_check);
+    let mut facts = pins.record(pin_check, &mut receipt);
+    facts.ended_pins.extend(taken_over);
+    Ok(Proposal { pins: met, ..Proposal::new(Some(mutation), Some(facts), receipt) })
+}
+
+/// The pins whose changes git has in the rollout that ends. Git keeps them, so its next commit may change them again.
+fn taken_over_by_git(attempt: &Attempt<'_>, pin_check: &PinCheck) -> Vec<u64> {
+    let (directory, at) = (attempt.directory, &attempt.write.at);
+    let running = directory.running_rollout(at).and_then(|running| directory.release(at, running.version));
+    let (Some(running), Some(changed)) = (running, &pin_check.ruling.changed) else { return Vec::new() };
+    if running.provenance.origin != Some(Origin::Apply) {
+        return Vec::new();
+    }
+    let ending =
+        directory.pins(at).filter(|(_, pin)| pin.ends_with == Some(running.version) && pin.stop.is_none());
+    // The rollout has overridden the pin of an object that it changes.
+    let agreed =
+        ending.filter(|(_, pin)| pin.cause != Cause::TakenBack && changed.iter().all(|it| it.id != pin.id));
+    agreed.map(|(number, _)| number).collect()
 }
 
 async fn restore_previous(attempt: &Attempt<'_>) -> Result<Proposal, WriteError> {

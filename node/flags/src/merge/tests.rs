@@ -49,7 +49,7 @@ fn check(format: Format, id: &str, base: &Value, cases: &[(Value, Value, Expecte
                 assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), both, "{case}");
             }
             (Merged::Conflict(fields), Expected::Conflict(expected)) => {
-                assert_eq!(fields, *expected, "{case}")
+                assert_eq!(Vec::from_iter(fields.iter().map(|path| path.join("."))), *expected, "{case}");
             }
             (merged, expected) => panic!("{case}: {merged:?}, and not {expected:?}"),
         }
@@ -192,7 +192,7 @@ fn only_the_first_edit_of_a_field_tells_its_old_value() {
         |old, new| ObjectValue::of(&shop(old), &id).fields_changed_in(&ObjectValue::of(&shop(new), &id));
     for (last, sent, expected) in [
         (7, 3, Merged::Text(r#"{"price":7}"#.to_owned())),
-        (7, 5, Merged::Conflict(vec!["price".to_owned()])),
+        (7, 5, Merged::Conflict(vec![vec!["price".to_owned()]])),
         (3, 5, Merged::Sent),
     ] {
         let base = Base::of_edits(&id, [&edit(3, 5)[..], &edit(5, last)]);
@@ -212,7 +212,7 @@ fn file_undoes_a_change_only_with_the_value_that_it_replaced() {
         (r#"{"shop": {"price": 12, "limit": 5}, "chat": false, "new": 1}"#, &[]),
         (r#"{"chat": true, "old": 1}"#, &["entry/new", "entry/old"]),
     ] {
-        let undone = undone(&then, &current, &plain(sent));
+        let undone = undone([&then, &current], &current, &plain(sent));
         assert_eq!(undone.iter().map(|id| &**id).collect::<Vec<_>>(), expected, "{sent}");
     }
 }

@@ -80,6 +80,9 @@ fn judge_document(writer: &Writer, pins: &[Numbered], write: &WholeWrite<'_>) ->
     off_at_source.extend(keep_off_at_source(writer, pins, write, &mut next));
     let mut ruling = Ruling { hits, off_at_source: Vec::from_iter(off_at_source), ..Ruling::default() };
 
+    if let (Origin::Apply, Some(newest)) = (writer.origin, current.last()) {
+        ruling.new.narrow(&ruling.hits, newest, &sent.authored);
+    }
     let released = force_stops(writer, &stops, write.current, sent, &next, &mut ruling);
     ruling.hits.sort_by_key(|hit| hit.number);
     if let Some(newest) = write.current.last() {

@@ -47,12 +47,10 @@ pub(super) fn meet(
     let mut hits = merge_edits(writer, writer.hits_of_document(&edits, &documents, next), served, next);
     let conflicts: BTreeSet<_> = refusing(&hits).map(|hit| hit.pin.id.clone()).collect();
     hits.extend(repair(writer, &others, served, next));
-    // The file still has a value that was taken back, even if a later edit covers that.
-    let taken_back = refusing(&as_sent).filter(|hit| hit.pin.cause == Cause::TakenBack);
-    let taken_back: BTreeSet<_> = taken_back.map(|hit| hit.number).collect();
-    for hit in hits.iter_mut().filter(|hit| hit.effect == Effect::Adopted && taken_back.contains(&hit.number))
-    {
-        hit.effect = if writer.keeps { Effect::Kept } else { Effect::Stops };
+    // The file has adopted nothing that only a merged edit covers.
+    let lacking: BTreeSet<_> = refusing(&as_sent).map(|hit| hit.number).collect();
+    for hit in hits.iter_mut().filter(|hit| hit.effect != Effect::Stops && lacking.contains(&hit.number)) {
+        hit.effect = if writer.keeps || hit.pin.cause == Cause::Off { Effect::Kept } else { Effect::Stops };
     }
     // Taking the file's form of such a flag would also switch it on, so the refusal names that.
     let is_disabled = |hit: &&mut PinHit| hit.effect == Effect::Kept && hit.pin.cause == Cause::Off;

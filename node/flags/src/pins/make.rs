@@ -12,9 +12,9 @@ use meridian_model::id_list::{IdListChange, IdListName};
 use meridian_model::pin::{ALL, Cause, Field, Numbered, Pin, Pinned, StopValue, ValueHash};
 use meridian_model::published::Timeline;
 
-use super::hits::was_on_in_files;
+use super::hits::{Effect, PinHit, was_on_in_files};
 use crate::formats::stopping;
-use crate::merge::switch_field;
+use crate::merge::{merged_path, switch_field};
 use crate::objects::{Id, Index, ObjectValue, REST, SafeValue, Type};
 use crate::stops::switched_on;
 
@@ -138,6 +138,30 @@ impl NewPins {
             if earlier.fields().iter().all(|field| has(fields, &field.path)) {
                 fields.retain(|field| !has(earlier.fields(), &field.path));
                 fields.extend_from_slice(earlier.fields());
+                self.replaced.push(*number);
+            }
+        }
+    }
+
+    /// Replaces each kept pin of which a file has taken over some fields. A later commit could not go back to their old values otherwise.
+    pub(super) fn narrow(&mut self, hits: &[PinHit], newest: &Index, sent: &Index) {
+        let kept = hits.iter().filter(|hit| hit.effect == Effect::Kept && hit.pin.cause == Cause::ByHand);
+        for PinHit { number, pin, .. } in kept {
+            let Pinned::Object { was, fields } = &pin.pinned else { continue };
+            let [served, sent] = [newest, sent].map(|index| self.read(index, &pin.id));
+            let is_taken_over = |Field { path, was }: &&Field| {
+                let field = merged_path(&pin.id, path);
+                !path.is_empty() && served.hash_at(field) == sent.hash_at(field) && !sent.has(path, *was)
+            };
+            let rest: Vec<_> = fields.iter().filter(|field| !is_taken_over(field)).cloned().collect();
+            if (1..fields.len()).contains(&rest.len())
+                && self.pins.len() < MAX_NEW_PINS
+                && self.has_bytes_left()
+            {
+                self.push(Pin {
+                    pinned: Pinned::Object { was: was.clone(), fields: rest },
+                    ..Pin::clone(pin)
+                });
                 self.replaced.push(*number);
             }
         }

@@ -202,8 +202,9 @@ impl<'a> Side<'a> {
 
     /// The members outside of the model, such as the description and the applications.
     fn other_fields(&self) -> Option<String> {
-        // All members of an evaluator are its rules.
-        let object = self.index.get(&self.flag.id).filter(|object| object.of_type != Type::Evaluator)?;
+        // An object without a switch or a name of its own is a bare expression, so all its members are its rules.
+        let has_fields = |of_type: Type| of_type.switch().is_some() || of_type.item_key().is_some();
+        let object = self.index.get(&self.flag.id).filter(|object| has_fields(object.of_type))?;
         let volatile = (self.index.structure().volatile)(object.of_type);
         let own = Node::of(self.index.source(object));
         let is_other = |key: &str| !MODELLED.contains(&key) && !volatile.contains(&key);

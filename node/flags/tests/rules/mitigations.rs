@@ -2,10 +2,10 @@
 
 use meridian_flags::edits::Change;
 use meridian_flags::formats;
+use meridian_flags::mitigation::may_launch_another;
 use meridian_flags::mitigation::{Compass, known_safe_value};
 use meridian_flags::objects::Index;
 use meridian_flags::rule_model::Kind;
-use meridian_flags::stop_values::may_launch_another;
 use meridian_model::Format;
 use serde_json::{Value, json};
 

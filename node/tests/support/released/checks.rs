@@ -156,7 +156,8 @@ pub(crate) fn go_on(bench: &Workbench, edge: &Node) {
         // Releases before 0.2.0 have no pins.
         let is_pinned = run("pin list {project}/git").ok().contains("cart");
         let applied = run("apply {dir}/{project}");
-        assert_eq!(applied.code == 4 && applied.stderr.contains("cart"), is_pinned, "{applied:#?}");
+        let is_off = bench.run(&format!("flag list {project}/git --off")).ok().contains("cart");
+        assert!(applied.code == 0 && is_off == is_pinned, "{applied:#?}");
 
         bench.write("aborted", document("flagd", 4));
         run("publish {project}/flagd {dir}/aborted --format flagd").fails(5, &["reverted-before"]);

@@ -7,6 +7,7 @@ use meridian_flags::edits::Change;
 use meridian_flags::objects::{Id, Index};
 use meridian_flags::pins::{Forms, stop_of};
 use meridian_flags::stops::differs_only_in_switch;
+use meridian_model::facts::{ChangedId, ObjectEdit};
 use meridian_model::pin::Numbered;
 use meridian_model::queue::is_deletion;
 use meridian_model::state::Directory;
@@ -94,6 +95,17 @@ impl Expected {
 impl Since {
     pub(super) fn new(directory: &Directory, at: &EnvironmentRef, version: Version) -> Self {
         Self(directory.releases(at, version.saturating_add(1)..Version::MAX).cloned().collect())
+    }
+
+    /// Whether this author may have edited an object after a version. A switch is no edit, because it conflicts with nothing.
+    pub(super) fn has_change_by(&self, author: &str, id: &str, version: Version) -> bool {
+        let mut own = self.0.iter().filter(|release| release.version > version && release.author == author);
+        own.any(|release| {
+            let changed = release.provenance.changed.as_ref().filter(|changed| changed.is_complete());
+            let is_edit =
+                |it: &ChangedId| *it.id == *id && !matches!(it.edit, ObjectEdit::On | ObjectEdit::Off);
+            changed.is_none_or(|changed| changed.first.iter().any(is_edit))
+        })
     }
 
     /// Continues a sentence that begins with the object. `version` is the one that these releases follow, or a later one.

@@ -96,7 +96,9 @@ pub(super) async fn on_newest(
         return Ok(as_sent());
     }
     let since = Since::new(directory, &write.at, oldest);
-    documents.run(move || comparison.merge(&since)).await
+    // A file is saved and may be sent again, while a draft ends with its publish.
+    let resender = write.options.readings.contains_key("").then(|| attempt.sender.author.name());
+    documents.run(move || comparison.merge(&since, resender.as_deref())).await
 }
 
 /// Nobody ends a stop unseen.
@@ -151,7 +153,7 @@ impl Comparison {
     }
 
     /// This blocks.
-    fn merge(mut self, since: &Since) -> Result<OnNewest, WriteError> {
+    fn merge(mut self, since: &Since, resender: Option<&str>) -> Result<OnNewest, WriteError> {
         let sent = self.sent()?;
         let (mut conflicts, mut warnings) = (Vec::new(), Vec::new());
         for Overtaken { position, id, reading: Reading { version, keep }, way } in &self.overtaken {
@@ -162,9 +164,19 @@ impl Comparison {
                 (Way::Choose, None) => Err(changed()),
                 (Way::ChooseUnread, None) => Err(not_kept(*version)),
                 (Way::Merge, _) => match merged_text(id, &self.read, &sent, &self.newest, *keep) {
+                    // The old value in a file may undo its author's own change, and must not count as untouched.
+                    Ok(text)
+                        if keep.is_none()
+                            && resender.is_some_and(|author| since.has_change_by(author, id, *version))
+                            && text != text_of(&sent, id) =>
+                    {
+                        Err(format!("lacks a change of your own, because it {}", changed()))
+                    }
                     Ok(text) => Ok(Some(text)),
                     Err(fields) if fields.is_empty() => Err(changed()),
-                    Err(fields) => {
+                    Err(paths) => {
+                        let fields: Vec<_> =
+                            paths.iter().map(|path| Shown(&path.join(".")).to_string()).collect();
                         Err(format!("has a conflict in {}, because it {}", fields.join(", "), changed()))
                     }
                 },
@@ -255,7 +267,7 @@ fn merged_text(
     mine: &Index,
     theirs: &Index,
     keep: Option<Side>,
-) -> Result<String, Vec<String>> {
+) -> Result<String, Vec<Vec<String>>> {
     let (winner, loser) = match (merge(id, &Base::between(read, theirs, id), theirs, mine), keep) {
         (Merged::Sent, _) => return Ok(text_of(mine, id)),
         (Merged::Text(text), _) => return Ok(text),
@@ -266,14 +278,13 @@ fn merged_text(
     let mut edited = ObjectValue::of(read, id).fields_changed_in(&ObjectValue::of(loser, id));
     // The loser gives up edits until the others fit.
     loop {
-        let conflicts: BTreeSet<_> = match merge(id, &Base::of_edits(id, [&edited[..]]), loser, winner) {
-            Merged::Sent => BTreeSet::new(),
+        let conflicts = match merge(id, &Base::of_edits(id, [&edited[..]]), loser, winner) {
+            Merged::Sent => Vec::new(),
             Merged::Text(text) => return Ok(text),
-            Merged::Conflict(fields) => fields.into_iter().collect(),
+            Merged::Conflict(fields) => fields,
         };
-        let conflicts = |path: &[String]| conflicts.contains(&Shown(&path.join(".")).to_string());
         let before = edited.len();
-        edited.retain(|field| !(1..=field.path.len()).any(|depth| conflicts(&field.path[..depth])));
+        edited.retain(|field| !conflicts.iter().any(|path| field.path.starts_with(path)));
         if edited.len() == before {
             return Ok(text_of(winner, id));
         }

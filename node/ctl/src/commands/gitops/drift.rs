@@ -106,6 +106,8 @@ enum Published {
     AsVersion(u64),
     /// No version matches, but the newest is the directory's document with the stops in force.
     WithStops,
+    /// The same with edits by hand.
+    WithEdits,
     Never,
 }
 
@@ -113,7 +115,7 @@ impl Serialize for Published {
     fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
         match self {
             Self::AsVersion(version) => serializer.serialize_u64(*version),
-            Self::WithStops | Self::Never => serializer.serialize_none(),
+            Self::WithStops | Self::WithEdits | Self::Never => serializer.serialize_none(),
         }
     }
 }
@@ -185,11 +187,12 @@ impl Drifted {
         {
             return Ok(None);
         }
+        let is_merged = dry_run.changes_nothing() && dry_run.stops.is_empty() && !dry_run.kept.is_empty();
         dry_run.stops.append(&mut dry_run.kept);
         let undoes = Undoes::of(state, &candidate, &dry_run);
         let mut drifted = Self { undoes, ..Self::new(at, &digest, *format, history) };
-        if differs_by_stops && drifted.published == Published::Never {
-            drifted.published = Published::WithStops;
+        if is_merged && drifted.published == Published::Never {
+            drifted.published = if differs_by_stops { Published::WithStops } else { Published::WithEdits };
         }
         Ok(Some(drifted))
     }
@@ -217,6 +220,9 @@ impl View for Drift {
             match published {
                 Published::WithStops => {
                     writeln!(to, "{project}/{environment}: only stopped flags differ from the directory")?
+                }
+                Published::WithEdits => {
+                    writeln!(to, "{project}/{environment}: only these changes differ from the directory")?
                 }
                 Published::Never => {
                     writeln!(to, "{project}/{environment}: what the directory has was never published")?

@@ -212,7 +212,7 @@ pub(super) async fn plan(
     let aborts = dry_run
         .reverts_rollout()
         .then_some(PlannedAbort { version: response.reverts_rollout, suffices: response.abort_suffices });
-    if response.effect() == Effect::Unchanged && aborts.is_none() {
+    if response.effect() == Effect::Unchanged && aborts.is_none() && dry_run.stops.is_empty() {
         let kept = response.warnings.iter().filter(|it| it.rule == rule::PIN_KEPT);
         let stops = kept.map(|finding| format!("{at}: {}", findings::line(&finding.clone().into())));
         return Ok(Planned::Unchanged { stops: stops.collect() });
@@ -308,8 +308,10 @@ pub(super) async fn dry_run(
             _ => it.path != *id,
         });
     }
-    let stops =
-        [PinEffect::Stops, PinEffect::Overridden].map(|effect| Stop::all_of(&response, effect)).concat();
+    let mut stops = Stop::all_of(&response, PinEffect::Stops);
+    stops.extend(
+        Stop::all_of(&response, PinEffect::Undone).into_iter().filter(|pin| overrides.is_over(&pin.id)),
+    );
     // The objection of a pin offers to correct the file too.
     let is_reverted = response.objections.iter().any(|objection| objection.remedies().eq([Remedy::Again]));
     Ok(DryRun { kept: Stop::all_of(&response, PinEffect::Kept), stops, response, is_reverted })

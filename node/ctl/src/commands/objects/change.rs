@@ -151,7 +151,8 @@ pub(super) async fn send(
             ""
         };
         output.warn(&format!(
-            "git owns {at}, so its file needs the same change, or else the next `meridian apply` is refused{how}"
+            "git owns {at}, so make the same change in its file. Until then `meridian apply` keeps this edit, and refuses a commit \
+             that conflicts with it{how}"
         ));
     }
     if let Some(freshness) = change.freshness.as_ref().filter(|freshness| freshness.stale) {

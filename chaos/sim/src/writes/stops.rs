@@ -210,6 +210,16 @@ impl Run {
             *stop != Stop::Leaving && (is_marked || pinned.contains(&flags::id(self.format, flag.name)))
         });
         self.stops.values_mut().for_each(|stop| *stop = Stop::WhereItExists);
+        // Without its mark, a gate that gives true looks launched, so the stop of the backup stays with its own value.
+        let restored = &self.calls.served().await?[0].document;
+        for flag in self.stops.keys() {
+            let gate = flags::find(self.format, &lost.document, flag.name);
+            if gate.get("meridianStop").is_none() && gate["defaultValue"] == true {
+                self.values.extend(
+                    flags::evaluate(self.format, restored, flag.name)?[0].map(|value| (*flag, value)),
+                );
+            }
+        }
         self.unstopped.clear();
         if self.has_mirror {
             self.calls.set_mirror(Mirror::Paused, Mirror::Following).await?;

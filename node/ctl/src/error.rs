@@ -1,6 +1,7 @@
 //! The error of a command, with its hint and exit code.
 
 use std::fmt::Write as _;
+use std::num::NonZeroU64;
 
 use meridian_api::views::FindingView;
 use meridian_client::proto::admin_v2::{Advice, Remedy};
@@ -27,14 +28,14 @@ pub(crate) struct CommandError {
     pub(crate) code: Kind,
     reason: Box<str>,
     pub(crate) message: String,
-    hint: String,
+    hint: Box<str>,
     /// The further objections against a write.
     #[serde(skip_serializing_if = "<[_]>::is_empty")]
     also: Box<[String]>,
     findings: Box<[FindingView]>,
     request_id: Option<Box<str>>,
     /// Set with `busy`, if the node gave a time.
-    retry_after_ms: Option<u64>,
+    retry_after_ms: Option<NonZeroU64>,
 }
 
 /// One for each exit code.
@@ -106,7 +107,7 @@ impl CommandError {
             code,
             reason: Box::default(),
             message: message.into(),
-            hint: String::new(),
+            hint: Box::default(),
             also: Box::default(),
             findings: Box::default(),
             request_id: None,
@@ -161,7 +162,7 @@ impl CommandError {
     }
 
     pub(crate) fn hint(self, hint: impl Into<String>) -> Self {
-        Self { hint: hint.into(), ..self }
+        Self { hint: hint.into().into(), ..self }
     }
 
     pub(crate) fn also(self, also: Box<[String]>) -> Self {
@@ -322,7 +323,7 @@ impl CommandError {
                     None => "repeat when the cause is over. `meridian doctor` lists the problems".to_owned(),
                 };
                 let hint = format!("nothing was changed; {when}");
-                Self { retry_after_ms, ..Self::new(Kind::Busy, message) }.hint(hint)
+                Self { retry_after_ms: retry_after_ms.and_then(NonZeroU64::new), ..Self::new(Kind::Busy, message) }.hint(hint)
             }
             Error::Handshake { .. } => Self::new(Kind::Unavailable, message).hint(
                 "nothing was changed; an endpoint is https:// or http:// and a node's gRPC port, 7400 by default. For \

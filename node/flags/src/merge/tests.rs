@@ -49,7 +49,7 @@ fn check(format: Format, id: &str, base: &Value, cases: &[(Value, Value, Expecte
                 assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), both, "{case}");
             }
             (Merged::Conflict(fields), Expected::Conflict(expected)) => {
-                assert_eq!(Vec::from_iter(fields.iter().map(|path| path.join("."))), *expected, "{case}");
+                assert_eq!(fields.iter().map(|path| path.join(".")).collect::<Vec<_>>(), *expected, "{case}");
             }
             (merged, expected) => panic!("{case}: {merged:?}, and not {expected:?}"),
         }

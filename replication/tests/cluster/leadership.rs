@@ -80,6 +80,8 @@ async fn drained_leader_transfers_to_next_region() {
     prefer(&cluster, &[region_of(leader), region_of(second), region_of(first)]).await;
     drain(&cluster, &[leader], false).await;
     led_by(&cluster, second).await;
+    // A new leader may not have applied the drain yet.
+    cluster.up[&second].barrier(DEADLINE).await.unwrap();
     let refused = cluster.up[&second].transfer_leader(Some(leader), DEADLINE).await;
     assert_refused(&refused, "drained");
     // Back in service, it is preferred again.

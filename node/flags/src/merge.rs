@@ -100,7 +100,7 @@ pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
     let switch = as_it_is.and_then(|now| Some((edited.remove(&now.path[..])?, now)));
     let is_switched = switch.is_some_and(|(fields, now)| !fields.contains(&now));
     // A later edit has brought these fields back.
-    edited.retain(|_, fields| !theirs.has_old_value(id, fields));
+    edited.retain(|_, fields| !has_old_value(&theirs.on, id, fields));
 
     if mine.on == theirs.on && (!is_switched || mine.is_on == theirs.is_on)
         || edited.is_empty() && !is_switched
@@ -139,7 +139,10 @@ pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
         Some((Type::Entry, _)) => merged.text().to_owned(),
         _ => layout.overwrite(Some(Node::of(my_text)), merged),
     });
-    let switched = Node::of(if is_switched { their_text } else { my_text });
+    // The author's switch-off forces a value. If the flag is off on both sides, an edit of its default must not meet that.
+    let is_forced = Type::split(id).is_some_and(|(of_type, _)| stops::has_marks(of_type, Node::of(my_text)));
+    let is_theirs = is_switched || mine.is_on == theirs.is_on && !is_forced;
+    let switched = Node::of(if is_theirs { their_text } else { my_text });
     Merged::Text(match (merged, Type::split(id)) {
         (Some(merged), Some((of_type, _))) if mine.is_on.is_some() => {
             stops::as_in(of_type, switched, Node::of(&merged), layout)
@@ -198,15 +201,17 @@ impl Form {
         let disabled = self.is_on.and(Type::split(id)).zip(self.on.root()).map(|((of_type, _), on)| {
             ObjectValue::new(of_type, &stops::disabled(of_type, on, Layout::default()))
         });
-        [&self.on, &self.as_written].into_iter().chain(&disabled).any(|form| {
-            fields.iter().any(|Field { path, was }| {
-                // That an expression lacks one operator says nothing about the operator that it has.
-                let whole = merged_path(id, path);
-                let is_telling = was.is_some() || whole == path || form.at(whole).is_none_or(Node::is_empty);
-                is_telling && form.has(path, *was)
-            })
-        })
+        [&self.on, &self.as_written].into_iter().chain(&disabled).any(|form| has_old_value(form, id, fields))
     }
+}
+
+fn has_old_value(form: &ObjectValue, id: &Id, fields: &[Field]) -> bool {
+    fields.iter().any(|Field { path, was }| {
+        // That an expression lacks one operator says nothing about the operator that it has.
+        let whole = merged_path(id, path);
+        let is_telling = was.is_some() || whole == path || form.at(whole).is_none_or(Node::is_empty);
+        is_telling && form.has(path, *was)
+    })
 }
 
 /// The result of merging the fields other than the switch.

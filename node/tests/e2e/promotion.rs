@@ -199,8 +199,8 @@ impl Team {
         let has_only_copies = after.rules == source.rules;
         for (number, ((had, rule), (has, _))) in before.users.iter().zip(&after.users).enumerate() {
             let (user, id) = (user(number), format!("u{number}"));
-            let is_excluded =
-                source.exclusions.iter().any(|rule| rule.has(&user)) && has.to_string() == self.values[0];
+            let text = has.to_string();
+            let is_excluded = source.exclusions.iter().any(|rule| rule.has(&user)) && text == self.values[0];
             let is_brought = is_on && source.named.contains(&id);
             let holds = if before.named.contains(&id) {
                 has == had

@@ -168,6 +168,9 @@ fn rules_of_statsig_and_unleash_are_one_field() {
             (rules(50), json!({"salt": "y"}), Conflict(&["rules", "salt"])),
         ],
     );
+    let disabled = patched(&gate, &json!({"enabled": false}));
+    let launch = (json!({"defaultValue": true}), json!({"description": "Pay"}), Both);
+    check(Format::Statsig, "gate/wallet", &disabled, &[launch]);
     let strategies = |share: &str| {
         let parameters = json!({"rollout": share, "groupId": "x", "stickiness": "default"});
         json!({"strategies": [{"name": "flexibleRollout", "parameters": parameters}]})

@@ -405,7 +405,7 @@ fn later_versions_do_not_expose_the_publish_of_a_colleague() {
 
 #[test]
 fn commit_can_change_what_git_has_taken_over() {
-    for (name, has_policy) in [("part", false), ("staged", true)] {
+    for (name, has_policy) in [("taken-in-part", false), ("taken-in-stages", true)] {
         let at = Fixture::staged(name, "json", "{}");
         let apply = |pool: u32, wait: u32, x: u32| {
             at.write("ENV.json", json!({"db": {"pool": pool, "wait": wait}, "x": x}));

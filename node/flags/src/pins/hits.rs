@@ -256,11 +256,15 @@ pub(super) fn was_on_in_files(pin: &Pin) -> bool {
 
 /// Whether each held field is as it was before its first edit.
 fn is_before_edit(document: &Index, pin: &Pin) -> bool {
+    // The pin of an enabling has no old forms, and has the switch as the files have it.
+    if matches!(&pin.pinned, Pinned::Object { was, .. } if was.is_empty()) {
+        return document.get(&pin.id).is_some_and(|flag| flag.enabled == Some(false));
+    }
     let value = ObjectValue::of(document, &pin.id);
     let fields = pin.fields();
     // A write during a rollout has changed each field in two documents.
     let is_back = |path| fields.iter().any(|field| field.path == path && value.has(path, field.was));
-    !pin.holds_all() && (has_order(document, pin) || fields.iter().all(|field| is_back(&field.path[..])))
+    has_order(document, pin) || fields.iter().all(|field| is_back(&field.path[..]))
 }
 
 /// A kill switch follows its flag into another format.

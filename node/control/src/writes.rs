@@ -6,14 +6,16 @@
 //!
 //! | module | subject |
 //! |---|---|
+//! | `previews` | what queued changes will do |
 //! | `submit`, `mirror`, `releasing` | the three callers: an operator, a mirror, and the queue when a change is due |
 //! | `pipeline`, `retry` | the attempts of a write, its commit, and what a repeated request is told |
 //! | `prepare` | one attempt: propose, judge, describe |
-//! | `judge` | the list of rules |
+//! | `judge`, `yielding` | the list of rules, and whether an edit may wait for a rollout or pass it |
 //! | `enqueue` | turns a proposal into an entry of the queue |
 //! | `publish`, `rollback`, `objects`, `lists`, `reconciliation` | what each kind of write proposes |
-//! | `approvals`, `checks`, `schemas`, `overwriting`, `resumes` | the rules that need more than a line |
-//! | `last_change`, `rollback_target`, `mitigations`, `queue` | questions about the history, the running rollout and the queue |
+//! | `approvals`, `checks`, `schemas`, `overwriting`, `resumes`, `queue` | the rules that need more than a line |
+//! | `last_change`, `rollback_target`, `mitigations`, `harmlessness` | questions about the history, the running rollout and a proposal |
+//! | `steps`, `merges`, `since`, `resolve` | what a queued or older change means on the newest document |
 //! | `changes`, `faults`, `running`, `schedule` | what a receipt or a refusal says |
 //! | `proposal`, `log` | what an attempt may see and has made, and what commits that |
 //! | `pins` | asks `meridian_flags::pins` about authored documents, pins and stops |
@@ -30,6 +32,7 @@ mod draft;
 mod enqueue;
 mod error;
 mod faults;
+mod harmlessness;
 mod interventions;
 mod judge;
 mod lane;
@@ -37,6 +40,7 @@ mod last_change;
 mod line;
 mod lists;
 mod log;
+mod merges;
 mod mirror;
 mod mitigations;
 mod objection;
@@ -45,6 +49,7 @@ mod overwriting;
 mod pins;
 mod pipeline;
 mod prepare;
+mod previews;
 mod proposal;
 mod publish;
 mod queue;
@@ -52,6 +57,7 @@ mod receipt;
 mod reconciliation;
 mod releasing;
 mod request;
+mod resolve;
 mod resumes;
 mod retry;
 mod rollback;
@@ -61,21 +67,22 @@ mod running;
 mod schedule;
 mod schemas;
 mod shared;
+mod since;
 mod size;
+mod steps;
 mod submit;
 mod syncs;
 mod targets;
 mod turns;
 mod validation;
 mod wording;
+mod yielding;
 
-pub(crate) use enqueue::after_each;
 pub(crate) use error::{Conflict, WriteError};
 pub(crate) use interventions::Interventions;
 pub(crate) use log::check_working_leader;
 pub(crate) use mirror::must_mirror;
 pub(crate) use objection::Objection;
-pub(crate) use objects::resolve as resolve_changes;
 pub(crate) use queue::describe as describe_queued;
 pub(crate) use receipt::{Effect, GitRevert, ListChanged, Queued, Receipt, Schedule};
 pub(crate) use request::{
@@ -83,6 +90,7 @@ pub(crate) use request::{
     Pace, Reading, Sender, Side, Timing, To, What, WhenBusy, Write, check_objects, old_versions, reason,
     text,
 };
+pub(crate) use resolve::resolve as resolve_changes;
 pub(crate) use route::Route;
 use shared::Shared;
 pub use shared::Writes;

@@ -29,6 +29,7 @@ use crate::rules;
 use crate::stops::{self, Resumption, Stop};
 
 pub use check::{check, check_indexed, effect};
+pub(crate) use rewording::refusal;
 pub use rewording::{Content, Rewording};
 
 #[derive(Clone, Debug)]

@@ -134,6 +134,7 @@ pub mod rule {
         RESTORE_SOURCE = "restore/source";
         QUEUE_DROPPED = "queue/dropped";
         QUEUE_UNDOES = "queue/undoes";
+        QUEUE_WAITING = "queue/waiting";
         REQUEST_REPEATED = "request/repeated";
         ROLLOUT_SCHEDULE = "rollout/schedule";
         RULES_COUNTRY = "rules/country";

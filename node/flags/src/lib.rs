@@ -12,7 +12,9 @@
 //! | [`stop_values`] | the value that a stop gives, if that is known |
 //! | [`pins`] | what a write does to pins, and what they do to the write |
 //! | [`merge`] | the merge of two people's changes of one object |
-//! | [`mitigation`] | whether a change only moves users toward safe values |
+//! | [`harmless`] | the proof that a change gives no user anything new but safe values |
+//! | [`queued`] | the form in which an edit waits in the queue |
+//! | [`mitigation`] | the guess whether a change moves users toward safe values, or takes a flag back |
 //! | [`checks`] | the limits on what one publish changes |
 //! | [`description`] | one line about the change of an object |
 //! | [`edits`] | changes of objects, and the check of their result |
@@ -31,12 +33,14 @@ pub mod description;
 pub mod edits;
 pub mod findings;
 pub mod formats;
+pub mod harmless;
 pub mod json;
 pub mod lost_stops;
 pub mod merge;
 pub mod mitigation;
 pub mod objects;
 pub mod pins;
+pub mod queued;
 pub mod rule_model;
 pub mod rules;
 pub mod schemas;

@@ -8,26 +8,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use meridian_model::pin::{Field, ValueHash};
 
 use crate::edits::{self, Change};
-use crate::formats::{self, stopping};
+use crate::formats::{self, dialect, stopping};
+use crate::harmless::{Harmless, prove_one};
 use crate::json::text::Layout;
 use crate::json::{Kind, Node};
 use crate::mitigation::{Compass, gives_the_same};
 use crate::objects::{Id, Index, ObjectValue, STOP_RECORD, Type, changed_ids, switch};
-use crate::{rules, stops};
-
-/// The members that decide what a flag or a segment gives, in all formats that have rules.
-const DECIDING: [&str; 10] = [
-    "constraints",
-    "defaultValue",
-    "defaultVariant",
-    "dependencies",
-    "idType",
-    "rules",
-    "salt",
-    "strategies",
-    "targeting",
-    "variants",
-];
+use crate::stops;
 
 #[derive(Debug, PartialEq, Eq)]
 pub enum Merged {
@@ -112,15 +99,16 @@ pub fn merge(id: &Id, base: &Base, current: &Index, sent: &Index) -> Merged {
     let (Some(my_text), Some(their_text)) = (&mine.text, &theirs.text) else {
         return Merged::Conflict(Vec::new());
     };
-    let has_rules = rules::abilities(sent.format()).is_some();
+    let deciding = dialect(sent.format()).rules.map(|it| [it.rule_members, it.deciding_members].concat());
+    let deciding = deciding.unwrap_or_default();
     let is_deciding =
-        |path: &[String]| has_rules && path.first().is_none_or(|key| DECIDING.contains(&&**key));
+        |path: &[String]| !deciding.is_empty() && path.first().is_none_or(|key| deciding.contains(&&**key));
     let is_same = |one: &ObjectValue, other: &ObjectValue| {
         alone(sent, id, one).zip(alone(sent, id, other)).is_some_and(|(a, b)| gives_the_same(&a, &b, id))
     };
 
     let mut fields = merge_fields(id, &edited, &mine, &theirs);
-    let hiding = fields.hiding(&mine.on, is_deciding);
+    let hiding = fields.hiding(&mine.on, &deciding);
     if !hiding.is_empty() && !is_same(&fields.base, &mine.on) && !is_same(&fields.base, &theirs.on) {
         fields.conflicts.extend(hiding);
     }
@@ -164,7 +152,7 @@ pub fn undone([before, after]: [&Index; 2], current: &Index, sent: &Index) -> Ve
         };
         now.digest() != next.digest()
             && old.fields_changed_in(&new).iter().any(is_back)
-            && !compass.is_safer(current, sent, id)
+            && prove_one(&compass, current, sent, id) != Some(Harmless::Safer)
     };
     changed.filter(|id| current.differs(sent, id) && is_undone(id)).collect()
 }
@@ -248,10 +236,10 @@ fn merge_fields(id: &Id, edited: &BTreeMap<&[String], &[Field]>, mine: &Form, th
 
 impl Fields {
     /// The members by which each side decides what the flag gives, if one could hide the change of another.
-    fn hiding(&self, mine: &ObjectValue, is_deciding: impl Fn(&[String]) -> bool) -> BTreeSet<Vec<String>> {
-        let edited = self.taken.iter().filter(|path| is_deciding(path)).map(|path| path[..1].to_vec());
-        let edited: BTreeSet<_> = edited.collect();
-        let members = DECIDING.into_iter().map(|member| vec![member.to_owned()]);
+    fn hiding(&self, mine: &ObjectValue, deciding: &[&str]) -> BTreeSet<Vec<String>> {
+        let members = deciding.iter().map(|member| vec![(*member).to_owned()]);
+        let edited: BTreeSet<_> =
+            members.clone().filter(|it| self.taken.iter().any(|path| path.starts_with(it))).collect();
         let changed: BTreeSet<_> = members.filter(|it| self.base.hash_at(it) != mine.hash_at(it)).collect();
         let both = &edited | &changed;
         if edited.is_empty() || changed.is_empty() || both.len() == 1 { BTreeSet::new() } else { both }

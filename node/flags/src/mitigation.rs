@@ -2,7 +2,7 @@
 //!
 //! The answer depends only on two documents and the stops, so it is the same for each kind of write.
 
-mod users;
+pub(crate) mod users;
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -11,12 +11,13 @@ use meridian_model::Format;
 use meridian_model::pin::Pin;
 
 use crate::formats::safe_value;
+use crate::json::text::canonical;
 use crate::json::{Kind, Node};
 use crate::objects::{
     Connection, Id, Index, Object, SafeValue, changed_ids, differs_in_value, nested, switch,
 };
 use crate::rule_model::grammar::compact;
-use crate::rule_model::{Reach, State};
+use crate::rule_model::{Flag, Rule};
 use crate::rules;
 use crate::stops::{Stop, is_inverted, is_running_experiment};
 
@@ -50,31 +51,46 @@ pub fn known_safe_value(index: &Index, id: &Id) -> Option<String> {
     is_known.then_some(stop.value.json)
 }
 
-/// Whether a change provably gives each user their old value or the known safe one, in every flag. Unlike a mitigation,
-/// it trusts no guess and no named value, because it lets one person skip an approval.
-pub fn is_safer(old: &Index, new: &Index) -> bool {
-    let compass = Compass::new(&[]);
-    old.format() == new.format() && changed_ids(old, new).iter().all(|it| compass.is_safer(old, new, &it.id))
-}
-
 /// Whether the rules of a flag provably give each user the same value in both documents.
 pub(crate) fn gives_the_same(one: &Index, other: &Index, id: &Id) -> bool {
     Compass::new(&[]).of_rules(one, other, id, None) == Some(Direction::Neutral)
 }
 
-/// Whether its rules apply, and give all users its known safe value false. A switch that is off could hide any rules.
-fn is_for_nobody(index: &Index, id: &Id) -> bool {
-    is_safe_when_off(index, id)
-        && rules::brief(index, id)
-            .is_some_and(|it| it.state == State::Active && it.reach == Some(Reach::Nobody))
+/// Whether a change switches a flag off, or lowers one of its shares. A kill switch is taken back by switching it on.
+pub fn takes_back(old: &Index, new: &Index, id: &Id) -> bool {
+    let (Some(before), Some(after)) = (old.get(id), new.get(id)) else { return false };
+    before.enabled != after.enabled && after.enabled == Some(is_inverted(old, id))
+        || lowers_share(old, new, id)
 }
 
-/// Whether switching this flag off gives all users its known safe value, and launches no other flag.
-pub fn is_safe_when_off(index: &Index, id: &Id) -> bool {
-    known_safe_value(index, id).as_deref() == Some("false") && !may_launch_another(index, id, "false")
+/// Whether a rule of both documents gives the safe value to more of its users in the `new` one.
+pub fn lowers_share(old: &Index, new: &Index, id: &Id) -> bool {
+    let Some(flag) = old.get(id).filter(|_| old.differs(new, id)) else { return false };
+    let safe = likely_safe_value(old, flag);
+    let [before, after] =
+        [old, new].map(|index| rules::read(index, id).map(|it| launched_shares(&it, safe.as_deref())));
+    before.zip(after).is_some_and(|(before, after)| {
+        before.iter().any(|(users, was)| after.get(users).is_some_and(|is| is < was))
+    })
 }
 
-/// Whether a stop of this flag with this value could give users another flag, also through flags in between.
+/// The percentage of each rule's users that does not get the safe value, in millionths, by [`Rule::users`].
+fn launched_shares(flag: &Flag, safe: Option<&str>) -> BTreeMap<String, u64> {
+    let is_launched =
+        |variant: Option<&str>| variant.and_then(|it| flag.value(it)).map(canonical).as_deref() != safe;
+    let for_others = Rule { share: 0.0, ..Rule::default() };
+    let rules = flag.rules.iter().filter(|rule| !rule.is_list && rule.custom.is_none()).chain([&for_others]);
+    let shares = rules.map(|rule| {
+        let parts =
+            rule.parts().into_iter().filter(|part| is_launched(Some(&part.gives))).map(|part| part.share);
+        let rest = if is_launched(flag.otherwise.as_deref()) { rule.rest() } else { 0.0 };
+        (rule.users(), ((parts.sum::<f64>() + rest) * 1e6).round() as u64)
+    });
+    // Of two rules with the same conditions, the first one counts.
+    shares.rev().collect()
+}
+
+/// A guess whether a stop of this flag with this value could give users another flag, also through flags in between.
 pub fn may_launch_another(index: &Index, id: &Id, value: &str) -> bool {
     /// Bounds the work, because each reference reads the rules of a flag. Further ones count as a launch.
     const MAX_REFERENCES: usize = 100;
@@ -111,17 +127,6 @@ impl<'a> Compass<'a> {
     pub fn is_mitigation(&self, old: &Index, new: &Index) -> bool {
         let directions = changed_ids(old, new).into_iter().map(|it| self.direction(old, new, &it.id));
         directions.max() == Some(Direction::Mitigation)
-    }
-
-    /// [`is_safer`] for one object.
-    pub(crate) fn is_safer(&self, old: &Index, new: &Index, id: &Id) -> bool {
-        let was_boolean = old.get(id).is_none() || is_safe_when_off(old, id);
-        was_boolean && is_for_nobody(new, id)
-            || known_safe_value(old, id).is_some_and(|safe| {
-                known_safe_value(new, id).as_ref() == Some(&safe)
-                    && self.direction(old, new, id) == Direction::Mitigation
-                    && !may_launch_another(old, id, &safe)
-            })
     }
 
     /// The direction of one object. The old document names the safe value, so that a launch cannot declare itself safe.
@@ -200,9 +205,21 @@ impl<'a> Compass<'a> {
     }
 
     fn of_rules(&self, old: &Index, new: &Index, id: &Id, safe: Option<&str>) -> Option<Direction> {
-        let read = |index| {
+        self.spend(0)?;
+        self.of_flags((old, rules::read(old, id)?), (new, rules::read(new, id)?), safe)
+    }
+
+    /// Compares the rules of a flag in two documents, whatever its switch says. `None` unless each user provably keeps their
+    /// value or gets `safe`.
+    pub(crate) fn of_flags(
+        &self,
+        old: (&Index, Flag),
+        new: (&Index, Flag),
+        safe: Option<&str>,
+    ) -> Option<Direction> {
+        let read = |(index, flag)| {
             self.spend(0)?;
-            let choices = users::Choices::of(index, rules::read(index, id)?)?;
+            let choices = users::Choices::of(index, flag)?;
             self.spend(choices.work_bytes()).and(Some(choices))
         };
         let before = read(old)?;

@@ -61,6 +61,9 @@ fn change_reaches_users_only_after_a_colleague_has_approved_it() {
 
     let own = team.ask(&team.lead, "flag ramp ENV cart 90");
     team.lead.run(&format!("queue approve ENV {own}")).fails(4, &["your own"]);
+    let asked = team.ask(&team.ann, "flag allow ENV cart u-1");
+    let namesake = team.at.operator("approve-one-ann --role publisher --project approve-one --approver");
+    namesake.run(&format!("queue approve ENV {asked}")).fails(4, &["your own"]);
 }
 
 #[test]
@@ -148,18 +151,49 @@ fn only_an_admin_changes_a_list_for_a_reason() {
 }
 
 #[test]
-fn other_change_of_the_flag_drops_a_request_and_says_so() {
+fn taking_the_flag_back_drops_a_request_and_says_so() {
     let team = guarded("approve-dropped");
-    for (line, why) in
-        [("flag ramp ENV cart 20", "changed flag/cart"), ("flag stop ENV cart", "switched flag/cart off")]
-    {
+    for (line, why) in [
+        ("flag ramp ENV cart 20", "lowered a share of flag/cart"),
+        ("flag stop ENV cart", "switched flag/cart off"),
+    ] {
         let number = team.ask(&team.ann, "flag ramp ENV cart 80");
         team.lead.run(line).says(&["queue/dropped"]);
         team.lead.run(&format!("queue approve ENV {number}")).fails(13, &[why]);
         team.ann.run(&format!("queue show ENV {number}")).says(&["was dropped", why]);
     }
     team.ann.run("queue list").says(&["approve-dropped/live", "was dropped"]);
-    assert!(team.audit().contains("changed flag/cart"));
+    assert!(team.audit().contains("lowered a share of flag/cart"));
+}
+
+#[test]
+fn edit_that_an_approved_change_would_launch_needs_an_approval() {
+    let at = Fixture::empty("approve-ahead");
+    at.run("flag create ENV old --format statsig --share 100").ok();
+    at.run("flag create ENV new").ok();
+    at.run("env set ENV --approvals on").ok();
+    let [ann, lead] = [("ann", ""), ("lead", "--approver")].map(|(name, right)| {
+        at.operator(&format!("approve-ahead-{name} --role publisher --project approve-ahead {right}"))
+    });
+    let unless_old = json!({"gate/new": {"rules": [{"name": "r", "id": "r", "salt": "r", "idType": "userID", "passPercentage": 100,
+        "returnValue": true, "conditions": [{"type": "fail_gate", "targetValue": "old", "idType": "userID"}]}]}});
+    let line =
+        format!("flag set ENV FILE --merge --output json --at {}", crate::schedules::in_seconds(3_600));
+    let number = ann.with_file(&line, &unless_old).json()["queued"]["change"]["number"].take();
+    ann.run("flag ramp ENV old 90").ok();
+    lead.run(&format!("queue approve ENV {number}")).ok();
+    ann.run("flag ramp ENV old 10").fails(4, &["needs a second person"]);
+}
+
+#[test]
+fn scheduled_switch_off_needs_no_approval_but_its_removal_does() {
+    let team = guarded("approve-closing");
+    let line = format!("flag disable ENV cart --at {}", crate::schedules::in_seconds(3_600));
+    team.ann.run(&line).says(&["waits until"]);
+    for removal in ["cart", "--all"] {
+        team.ann.run(&format!("queue remove ENV {removal}")).fails(4, &["ask an approver"]);
+    }
+    team.lead.run("queue remove ENV cart").says(&["0 queued changes left"]);
 }
 
 #[test]
@@ -244,4 +278,13 @@ fn approvals_begin_only_when_each_flag_can_be_stopped_alone() {
     at.run("env set ENV --approvals on --accept-unknown-values").ok();
     at.run("flag stop ENV theme --value b").fails(4, &["--reason"]);
     at.run("flag stop ENV theme --value b --reason INC-1").ok();
+
+    let ann = at.operator("approve-unknown-ann --role publisher --project approve-unknown");
+    let ways = ann.run("flag stop ENV theme --value a").fails(4, &["--queue"]);
+    assert!(ways.contains("second person"), "{ways}");
+    let asked = ann.json("flag stop ENV theme --value a --queue")["queued"]["change"].take();
+    let gives = || ann.json("flag try ENV theme id=u-1")["published"]["value"].take();
+    assert_eq!((&asked["waits_for"], gives()), (&json!("approval"), json!("b")));
+    at.run(&format!("queue approve ENV {}", asked["number"])).ok();
+    until("the stop is made", || gives() == "a");
 }

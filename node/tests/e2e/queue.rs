@@ -2,7 +2,7 @@
 
 use serde_json::{Value, json};
 
-use super::support::{Process, Team, file, until};
+use super::support::{Fixture, Process, Team, file, until};
 
 /// Version 2, with the price 11, is in its first stage.
 fn rolling_out(project: &str) -> Team {
@@ -25,8 +25,6 @@ fn queue(team: &Team) -> Vec<Value> {
 #[test]
 fn queue_makes_one_release_of_its_mitigations_and_then_one_of_the_rest() {
     let team = rolling_out("queue-one");
-    let refused = team.bob.run("flag disable ENV cart").fails(4, &["version 2", "--queue", "--now"]);
-    assert!(!refused.contains("--replace"), "{refused}");
     team.bob
         .run("flag disable ENV cart --queue --dry-run")
         .says(&["valid: would be queued behind version 2"]);
@@ -55,6 +53,34 @@ fn queue_makes_one_release_of_its_mitigations_and_then_one_of_the_rest() {
 }
 
 #[test]
+fn edit_of_another_flag_passes_or_waits_without_an_option() {
+    let team = rolling_out("queue-yield");
+    team.bob.run("flag disable ENV cart").says(&["in all regions"]);
+    assert_eq!(team.cart_and_price(), (false, 11));
+    team.bob.run("flag enable ENV banner").says(&["queued behind version 2; begins in 120 min"]);
+    let edit = json!({"entry/shop": {"price": 11, "title": 2}});
+    let refused = team.bob.with_file("flag set ENV FILE", &edit).fails(4, &["version 2", "--queue", "--now"]);
+    assert!(!refused.contains("--replace"), "{refused}");
+    team.ann.run("rollout pause ENV --reason INC-1").ok();
+    team.bob.run("flag enable ENV cart").fails(4, &["paused it", "--queue"]);
+}
+
+#[test]
+fn edit_drops_an_earlier_one_that_would_undo_it() {
+    let at = Fixture::empty("queue-order");
+    for line in
+        ["flag create ENV cart --format flagd --share 50", "rollout use ENV slow", "flag create ENV other"]
+    {
+        at.run(line).ok();
+    }
+    for line in ["flag allow ENV cart u-1", "flag allow ENV cart u-2"] {
+        at.run(line).says(&["queued behind"]);
+    }
+    at.run("flag deny ENV cart u-1").says(&["in all regions", "would undo a later change"]);
+    at.run("flag deny ENV cart u-9 --remove").says(&["unchanged", "will still be made"]);
+}
+
+#[test]
 fn queue_without_a_rollout_makes_the_change_at_once() {
     let team = Team::new("queue-idle");
     let answer = team.bob.json("flag disable ENV cart --queue --wait");
@@ -72,24 +98,16 @@ fn kill_switch_that_changes_nothing_drops_a_queued_enable() {
 }
 
 #[test]
-fn abort_pauses_the_queue_and_resume_drops_untested_text() {
+fn abort_drops_the_changes_of_its_flags_and_lets_the_others_go_on() {
     let team = rolling_out("queue-abort");
     let waiting = queue_and_wait(&team, "flag enable ENV banner");
     let edit = json!({"entry/shop": {"price": 11, "title": 2}});
     let queued = team.bob.with_file("object set ENV FILE --queue --output json", &edit).json();
     assert_eq!((&queued["unchanged"], &queued["queued"]["others"]), (&json!(false), &json!(1)));
-    let aborted = team.ann.run("rollout abort ENV --reason bad");
-    assert!(
-        aborted.code == 0 && aborted.stderr.contains("the queue is paused with 2 changes"),
-        "{aborted:?}"
-    );
-    assert_eq!(queue(&team)[0]["paused"], true);
-    team.bob.run("queue list ENV").says(&["paused", "meridian queue resume"]);
+    team.ann.run("rollout abort ENV --reason bad").says(&["is dropped", "rolled entry/shop back"]);
 
-    team.bob.run("queue resume ENV").ok();
     let (code, said) = waiting.finish();
     assert_eq!(code, 0, "{said}");
-    until("the queue is empty", || queue(&team).is_empty());
     let outcome =
         team.bob.run(&format!("outcome {} --output json", queued["queued"]["ticket"].as_str().unwrap()));
     assert!(outcome.stdout.contains("queue-dropped"), "{outcome:#?}");
@@ -117,7 +135,6 @@ fn queued_enable_names_the_kill_switch_and_outlasts_an_abort() {
     team.bob.run("flag disable ENV cart --now --reason INC-812").ok();
     team.ann.run("flag enable ENV cart --queue").says(&["pin/ended", "queue-enable-bob", "INC-812"]);
     team.ann.run("rollout abort ENV --reason wrong").ok();
-    team.ann.run("queue resume ENV").says(&["continues"]);
     until("the queue is released", || queue(&team).is_empty());
     assert_eq!(team.cart_and_price(), (true, 10), "{}", team.admin.run("audit tail").ok());
 }

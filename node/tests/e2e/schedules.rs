@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use serde_json::{Value, json};
 
+use crate::hints::advised;
 use crate::support::{Fixture, gates, http_post_with, until};
 
 pub(crate) fn in_seconds(seconds: u64) -> String {
@@ -27,8 +28,12 @@ fn gets_sale(at: &Fixture, options: &str) -> bool {
     at.admin.json(&format!("flag try ENV sale id=u-1 {options}"))["published"]["value"] == true
 }
 
+fn queue(at: &Fixture) -> Vec<Value> {
+    at.admin.json("queue list ENV")["queue"].as_array().unwrap().clone()
+}
+
 fn entry(at: &Fixture) -> Value {
-    at.admin.json("queue list ENV")["queue"][0].clone()
+    queue(at).into_iter().next().unwrap_or_default()
 }
 
 #[test]
@@ -77,30 +82,127 @@ fn try_tells_what_a_user_will_get_and_what_they_got() {
 }
 
 #[test]
-fn stop_of_another_flag_pauses_only_what_is_due_soon() {
-    let at = shop("time-paused");
-    at.run(&format!("flag enable ENV sale --at {}", in_seconds(1_800))).ok();
-    at.run(&format!("flag create ENV banner --share 5 --at {}", in_seconds(86_400))).ok();
-    at.run("flag stop ENV cart").ok();
-    let queue = at.admin.json("queue list ENV")["queue"].take();
-    assert_eq!([&queue[0]["waits_for"], &queue[1]["waits_for"]], ["resume", "time"]);
-    at.run("queue list ENV").says(&["a flag was stopped shortly before", "meridian queue resume"]);
+fn taking_a_flag_back_drops_only_its_own_launches() {
+    let at = shop("time-taken-back");
+    let soon = in_seconds(1_800);
+    at.run(&format!("flag enable ENV sale --at {soon}")).ok();
+    at.run(&format!("flag disable ENV cart --at {}", in_seconds(3_000))).ok();
+    for (take_back, why) in [
+        ("flag rollback ENV cart", "rolled flag/cart back"),
+        ("rollback ENV", "rolled flag/cart back"),
+        ("flag ramp ENV cart 5", "lowered a share of flag/cart"),
+        ("flag stop ENV cart", "switched flag/cart off"),
+    ] {
+        at.run("flag ramp ENV cart 20 --again").ok();
+        at.run(&format!("flag ramp ENV cart 80 --at {soon}")).ok();
+        at.run("flag deny ENV cart u-1 --again").ok();
+        assert_eq!(queue(&at).len(), 3, "{take_back}");
+        at.run(take_back).says(&["queue/dropped", why]);
+        let left: Vec<_> = queue(&at).iter().map(|it| it["waits_for"].clone()).collect();
+        assert_eq!(left, ["time", "time"], "{take_back}");
+        at.run("flag deny ENV cart u-1 --remove --again").ok();
+    }
+    at.run("queue pause ENV --reason INC-1").says(&["1 paused change"]);
+    at.run("status").says(&["QUEUE: change", "time-taken-back/live is paused"]);
+    assert!(at.run("doctor").stdout.contains("meridian queue resume time-taken-back/live"));
     at.run("queue resume ENV").ok();
-    assert_eq!(entry(&at)["waits_for"], "time");
 }
 
 #[test]
-fn only_flags_that_git_does_not_name_have_schedules() {
+fn flag_of_git_can_have_a_schedule_that_outlasts_commits() {
     let at = Fixture::empty("time-git");
-    at.write("ENV.statsig.json", gates(&[("cart", true)]));
+    at.write("ENV.statsig.json", gates(&[("sale", true)]));
     at.run("apply DIR").ok();
-    at.run("flag create ENV sale").ok();
+    at.run(&format!("flag disable ENV sale --at {}", in_seconds(8))).ok();
+    at.write("ENV.statsig.json", gates(&[("sale", true), ("search", true)]));
+    at.run("apply DIR").ok();
+    until("the flag is off", || !gets_sale(&at, ""));
+    at.run("apply DIR").ok();
+    assert!(!gets_sale(&at, ""));
+}
+
+#[test]
+fn price_returns_in_all_regions_to_what_it_was_when_the_sale_began() {
+    let at = Fixture::empty("time-price");
+    let fee = || at.admin.json("flag try ENV fee id=u-1")["published"]["value"].take();
+    at.run("flag create ENV fee --format flagd --value 3").ok();
+    at.run(&format!("flag value ENV fee 0 --at {} --until {}", in_seconds(8), in_seconds(25)))
+        .says(&["ends at"]);
+    let overlapping = format!("flag value ENV fee 1 --at {} --until {}", in_seconds(20), in_seconds(600));
+    at.run(&overlapping).fails(4, &["an --until in the same period"]);
+    at.run("flag value ENV fee 4").ok();
+    until("the sale begins", || fee() == 0);
+
+    at.run("rollout use ENV slow").ok();
+    at.run("flag rule add ENV fee --when plan=pro --value 9").ok();
+    at.run("rollout pause ENV --reason INC-1").ok();
+    until("the sale ends", || fee() == 4);
+    assert_eq!(at.admin.json("flag try ENV fee id=u-1 plan=pro")["published"]["value"], 9);
+    at.run("rollout abort ENV --reason INC-1").ok();
+    assert_eq!(at.admin.json("flag try ENV fee id=u-1 plan=pro")["published"]["value"], 4);
+}
+
+#[test]
+fn schedule_is_judged_after_the_earlier_ones_of_its_flag() {
+    let at = shop("time-several");
+    let [first, second] = [3_600, 7_200].map(in_seconds);
+    at.run("flag create ENV banner").ok();
+    for line in ["flag enable ENV banner", "flag enable ENV cart", "flag ramp ENV banner 0"] {
+        at.run(&format!("{line} --at {second}")).fails(1, &["no difference to any user"]);
+    }
+    at.run(&format!("flag ramp ENV banner 100 --at {first}")).ok();
+    at.run(&format!("flag ramp ENV banner 100 --at {first}")).fails(1, &["no difference to any user"]);
+    let number =
+        at.admin.json(&format!("flag ramp ENV banner 0 --at {second}"))["queued"]["change"]["number"].take();
+    at.run(&format!("queue show ENV {number}")).says(&["everybody → nobody"]);
+    let gets = [1_800, 5_000, 9_000].map(|seconds| {
+        at.admin.json(&format!("flag try ENV banner id=u-1 --at {}", in_seconds(seconds)))["published"]["value"].take()
+    });
+    assert_eq!(gets, [false, true, false]);
+}
+
+#[test]
+fn step_that_is_no_longer_harmless_is_dropped() {
+    let at = shop("time-rejudged");
+    at.run(&format!("flag ramp ENV cart 50 --at {}", in_seconds(8))).ok();
+    at.run("flag ramp ENV cart 0").ok();
+    until("the step is due", || entry(&at).is_null());
+    at.run("queue list ENV").says(&["could now give users something new"]);
+    assert_eq!(at.admin.json("flag history ENV cart")["releases"][0]["after"], "nobody");
+}
+
+#[test]
+fn write_that_takes_away_what_a_change_needs_is_told() {
+    let at = shop("time-needs");
     let soon = in_seconds(3_600);
-    at.run(&format!("flag disable ENV cart --at {soon}")).fails(1, &["git owns gate/cart"]);
-    at.run(&format!("flag ramp ENV sale 10 --at {soon}")).ok();
-    at.write("ENV.statsig.json", gates(&[("cart", true), ("search", true)]));
-    at.run("apply DIR --keep-pins").ok();
-    assert_eq!(entry(&at)["ids"], json!(["gate/sale"]));
+    for line in ["segment create ENV pilots --when country=DE", "flag create ENV rate --value 1"] {
+        at.run(line).ok();
+    }
+    at.run(&format!("flag rule add ENV rate --segment pilots --value 2 --at {soon}")).ok();
+    let refused = at.run("flag delete ENV pilots").fails(4, &["still in use"]);
+    at.run(advised(&refused, "queue remove")).ok();
+    at.run("flag delete ENV pilots").ok();
+
+    at.run(&format!("flag value ENV rate 5 --at {soon}")).ok();
+    at.admin.with_file("schema set ENV FILE --flag rate", &json!({"maximum": 2})).says(&["is dropped"]);
+    at.run("flag rule add ENV sale --when country=DE --share 10").ok();
+    at.run(&format!("flag rule add ENV sale --when plan=pro --before 1 --at {soon}")).ok();
+    at.run("flag rule remove ENV sale 1").says(&["is dropped", "the rule that it names is gone"]);
+    assert_eq!(entry(&at), Value::Null);
+}
+
+#[test]
+fn queued_whole_flag_is_merged_with_later_edits() {
+    let at = shop("time-merged");
+    let patch =
+        json!({"flag/cart": {"targeting": null, "defaultVariant": "off", "metadata": {"owner": "ann"}}});
+    at.admin.with_file(&format!("flag set ENV FILE --merge --at {}", in_seconds(3_600)), &patch).ok();
+    at.run("flag deny ENV cart u-1").says(&["is dropped", "conflict in"]);
+    at.admin.with_file(&format!("flag set ENV FILE --merge --at {}", in_seconds(8)), &patch).ok();
+    at.admin.with_file("flag set ENV FILE --merge", &json!({"flag/cart": {"description": "later"}})).ok();
+    until("the change is made", || entry(&at).is_null());
+    let cart = at.served()["flags"]["cart"].take();
+    assert_eq!([&cart["description"], &cart["metadata"]["owner"]], ["later", "ann"]);
 }
 
 fn with_ramp(project: &str, guard: &str) -> Fixture {
@@ -130,6 +232,27 @@ fn ramp_makes_one_step_for_each_pass_and_a_failure_stops_its_flag() {
     at.run("queue check ENV errors --run false").fails(13, &["feature/cart is stopped"]);
     at.run("queue list ENV").says(&["no change is queued", "was dropped"]);
     at.run("flag history ENV cart").says(&["stopped, 50 % → nobody"]);
+}
+
+#[test]
+fn ramp_outlasts_other_edits_and_takes_the_flag_from_nobody() {
+    let at = with_ramp("ramp-outlasts", "--require errors");
+    at.run("flag ramp ENV cart 20,30 --bake 1s --require errors").fails(4, &["has a ramp in the queue"]);
+    for (step, edits) in [
+        ["deny ENV cart u-1", "allow ENV cart u-2"],
+        ["rule add ENV cart --when plan=pro", "ramp ENV cart 70 --everyone-else"],
+    ]
+    .into_iter()
+    .enumerate()
+    {
+        assert_eq!(await_check(&at), step as u64);
+        for edit in edits {
+            at.run(&format!("flag {edit}")).ok();
+        }
+        at.run("queue check ENV errors --run true").ok();
+        until("the step is made", || entry(&at)["steps_done"] == step + 1);
+    }
+    at.run("flag rule list ENV cart").says(&["70 %", "u-1", "u-2", "pro"]);
 }
 
 #[test]

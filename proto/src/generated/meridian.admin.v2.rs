@@ -165,7 +165,7 @@ pub struct Timing {
     /// 0: as soon as possible.
     #[prost(uint64, tag = "1")]
     pub not_before_ms: u64,
-    /// For a change that only switches flags on: when to switch them off again. 0: never.
+    /// For a change that only switches flags on, or that sets the value of one flag: when to undo it. 0: never.
     #[prost(uint64, tag = "2")]
     pub until_ms: u64,
     /// For an edit of one flag, which is its first step. It takes no times.
@@ -248,6 +248,11 @@ pub struct Options {
     /// that has been turned on since that version is then a conflict too.
     #[prost(message, repeated, tag = "21")]
     pub readings: ::prost::alloc::vec::Vec<Reading>,
+    /// For `Objects` with WHEN_BUSY_UNSPECIFIED, during a rollout that is neither paused nor held and changes none of them. The write
+    /// is then queued, or reaches all regions immediately if it only moves users to safe values. It never asks for an approval.
+    /// An older node ignores this and refuses the write, so it leaves `needs` as it is.
+    #[prost(bool, tag = "22")]
+    pub yields_to_rollout: bool,
     /// Absent: by the policy of the environment.
     #[prost(oneof = "options::Pace", tags = "6, 7")]
     pub pace: ::core::option::Option<options::Pace>,

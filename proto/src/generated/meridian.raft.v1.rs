@@ -334,6 +334,9 @@ pub mod facts {
         /// Empty for an object that the document lacks.
         #[prost(bytes = "bytes", repeated, tag = "2")]
         pub digests: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+        /// From state version 10 on. Has only its change, which replaces that of the next step.
+        #[prost(message, optional, tag = "3")]
+        pub end: ::core::option::Option<super::queued_change::Object>,
     }
 }
 /// See `model::published::Publication`.
@@ -496,6 +499,9 @@ pub struct QueuedChange {
     pub plan: ::core::option::Option<Plan>,
     #[prost(message, optional, tag = "11")]
     pub halt: ::core::option::Option<Halt>,
+    /// From state version 10 on.
+    #[prost(message, optional, tag = "12")]
+    pub basis: ::core::option::Option<queued_change::Basis>,
 }
 /// Nested message and enum types in `QueuedChange`.
 pub mod queued_change {
@@ -543,6 +549,15 @@ pub mod queued_change {
         pub json: ::prost::bytes::Bytes,
         #[prost(bool, optional, tag = "3")]
         pub active: ::core::option::Option<bool>,
+    }
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+    pub struct Basis {
+        #[prost(uint64, tag = "1")]
+        pub version: u64,
+        #[prost(string, repeated, tag = "2")]
+        pub uses: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+        #[prost(bool, tag = "3")]
+        pub is_harmless: bool,
     }
 }
 /// See `model::queue::plan::Plan`.

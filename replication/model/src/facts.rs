@@ -8,6 +8,7 @@ use crate::bounds::{MAX_CHANGED_IDS, MAX_CHANGED_IDS_BYTES};
 use crate::ids::{Digest, Version};
 use crate::pin::Pin;
 use crate::published::Publication;
+use crate::queue::ObjectChange;
 use crate::queue::plan::Clearance;
 
 /// A release records this many stops and resumes, which is as many as an answer describes.
@@ -72,6 +73,8 @@ pub struct TakenStep {
     pub steps_done: u32,
     /// The value of each object after it.
     pub digests: Vec<Option<Digest>>,
+    /// Replaces the change of the next step, because the end of an `--until` brings back the value from just before its beginning.
+    pub end: Option<ObjectChange>,
 }
 
 impl Facts {

@@ -4,7 +4,7 @@ pub mod plan;
 
 use bytes::Bytes;
 use meridian_proto::documents::Id;
-use meridian_proto::formats::{PENDING_STATE_VERSION, PINS_STATE_VERSION};
+use meridian_proto::formats::{INSTRUCTIONS_STATE_VERSION, PENDING_STATE_VERSION, PINS_STATE_VERSION};
 
 use self::plan::{Halt, Plan};
 use crate::ids::{Digest, KeyHash, RequestId, Version};
@@ -27,12 +27,25 @@ pub struct QueuedChange {
     pub plan: Plan,
     /// From state version 9 on. A dropped change keeps its row for a week, and is no longer in the queue.
     pub halt: Option<Halt>,
+    /// `None` for a change from below state version 10. That names rules by their positions, so any edit of its objects drops it.
+    pub basis: Option<Basis>,
+}
+
+/// What the leader knew about a change when it was queued.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Basis {
+    /// The newest version. A whole object is merged with the edits since.
+    pub version: Version,
+    /// The segments and flags to which its objects refer afterwards.
+    pub uses: Vec<Id>,
+    /// It gave no user anything but a safe value, and happens only if that still holds when it is due.
+    pub is_harmless: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct QueuedObject {
     pub id: Id,
-    /// The object's value when the change was queued. The leader drops the change if it differs later.
+    /// The object's value when the change was queued. `None` if there was no such object.
     pub digest: Option<Digest>,
     pub change: ObjectChange,
 }
@@ -80,10 +93,12 @@ pub enum EditKind {
     Text = 2,
     /// Only state version 9 can queue it.
     Adjust = 3,
+    /// An adjustment whose rule is named by its conditions. Only the leader makes it, for a change with a [`Basis`].
+    Instruction = 4,
 }
 
 impl EditKind {
-    pub const ALL: [Self; 4] = [Self::Rules, Self::Create, Self::Text, Self::Adjust];
+    pub const ALL: [Self; 5] = [Self::Rules, Self::Create, Self::Text, Self::Adjust, Self::Instruction];
 }
 
 impl ObjectChange {
@@ -145,14 +160,28 @@ impl QueuedChange {
         let is_adjustment = |object: &QueuedObject| {
             matches!(object.change, ObjectChange::Edit(Edit { kind: EditKind::Adjust, .. }))
         };
-        if !self.plan.is_plain() || self.objects.iter().any(is_adjustment) {
+        if self.basis.is_some() {
+            INSTRUCTIONS_STATE_VERSION
+        } else if !self.plan.is_plain() || self.objects.iter().any(is_adjustment) {
             PENDING_STATE_VERSION
         } else {
             PINS_STATE_VERSION
         }
     }
 
-    /// Only releases up to 0.6.0 have queued such changes.
+    pub fn is_harmless(&self) -> bool {
+        self.basis.as_ref().is_some_and(|basis| basis.is_harmless)
+    }
+
+    pub fn uses(&self) -> &[Id] {
+        self.basis.as_ref().map_or(&[], |basis| &basis.uses)
+    }
+
+    pub fn ids(&self) -> impl Iterator<Item = &Id> {
+        self.objects.iter().map(|object| &object.id)
+    }
+
+    /// A stop waits only for an approval, although releases up to 0.6.0 have also queued one behind a rollout.
     pub fn only_stops(&self) -> bool {
         self.objects.iter().all(|object| object.change.is_stop())
     }
@@ -165,6 +194,7 @@ impl QueuedChange {
         let objects = self.objects.iter().map(|it| OBJECT_BYTES + it.id.len() + it.change.size_bytes());
         let objects =
             objects.chain(self.plan.later.iter().map(|step| OBJECT_BYTES + step.change.size_bytes()));
+        let objects = objects.chain(self.uses().iter().map(|id| OBJECT_BYTES + id.len()));
         FIXED_BYTES
             + self.by.len()
             + self.message.len()

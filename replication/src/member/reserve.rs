@@ -54,8 +54,8 @@ fn is_switch(pace: &Pace, facts: &Facts) -> bool {
             && edits.all(|edit| matches!(edit, ObjectEdit::On | ObjectEdit::Off))
     });
     only_switches
-        // A mirror skips the stages only for its switches, and to take a launch back.
-        || facts.origin == Origin::Mirror && matches!(pace, Pace::Now | Pace::Switch(_))
+        // A mirror skips the stages only for its switches and to take a launch back, and the queue for closing steps and emergencies.
+        || matches!(facts.origin, Origin::Mirror | Origin::Queue) && matches!(pace, Pace::Now | Pace::Switch(_))
         || facts.new_pins.iter().any(|pin| pin.stop.is_some())
         || facts.origin == Origin::Objects && !facts.ended_pins.is_empty()
         || !facts.leaving_pins.is_empty()

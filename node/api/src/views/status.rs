@@ -19,6 +19,9 @@ pub struct Status {
     /// They wait for an operator, and do not make the cluster unhealthy either.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub paused_rollouts: Vec<String>,
+    /// Queued changes that are paused or overdue. They do not make the cluster unhealthy.
+    #[serde(skip_serializing_if = "Vec::is_empty")]
+    pub queue_notes: Vec<String>,
     /// The cluster works, but would not survive one loss. A check fails, and a rolling restart goes on, because
     /// that is how voters get another timing profile.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -100,6 +103,7 @@ impl From<ClusterStatusResponse> for Status {
             problems,
             held_rollouts: seen("rollouts"),
             paused_rollouts: seen("pauses"),
+            queue_notes: seen("queues"),
             risks: [majorities, seen("redundancy"), seen("latency")].concat(),
             policy_notes: seen("policies"),
             rejection_notes: seen("rejections"),

@@ -25,6 +25,7 @@ mod links;
 mod member_checks;
 mod policy_checks;
 mod progress_checks;
+mod queue_checks;
 mod settings_checks;
 mod staleness_checks;
 mod vote_checks;
@@ -35,7 +36,7 @@ use facts::{ClusterFacts, is_current};
 #[derive(Clone)]
 pub(crate) struct WholeStatus {
     of_cluster: ClusterStatusResponse,
-    /// The rollouts that are held or paused, the rejected versions, the denied clients, the restored environments, and the
+    /// The rollouts and queued changes that stand still, the rejected versions, the denied clients, the restored environments, and the
     /// histories that fill a disk. `None` stands for an environment that may be any.
     of_environments: Vec<(Option<EnvironmentRef>, Diagnosis)>,
 }
@@ -69,8 +70,11 @@ pub(crate) async fn whole_status(caller: &Caller, patience: Duration) -> WholeSt
     );
     let view = handle.catalog().view();
     let histories = history_checks::diagnoses(handle, &reports).await;
-    let others =
-        rollout::pauses(&view.directory).chain(restored::diagnoses(&view.directory)).chain(histories);
+    let queues = queue_checks::diagnoses(&view.directory, handle.now_ms());
+    let others = rollout::pauses(&view.directory)
+        .chain(queues)
+        .chain(restored::diagnoses(&view.directory))
+        .chain(histories);
     of_environments.extend(others.map(|(at, it)| (Some(at), it)));
     let fleet = view.directory.fleet();
     let seen = ClusterFacts {

@@ -67,10 +67,9 @@ async fn pending(session: Session, project: Name, query: Query) -> Result<Respon
     let caller = &session.caller;
     let freshness = views::Freshness::from(caller.freshness());
     let directory = &caller.view()?.directory;
-    let principal = caller.operator.token().principal();
     let entry = |(number, change): (u64, &Arc<QueuedChange>)| {
         let mut json = json!(views::QueuedChange::from(queue::entry(directory, number, change)));
-        json["is_own"] = (change.principal == principal).into();
+        json["is_own"] = queue::is_own(caller, change).into();
         json
     };
     let environment = |at: &EnvironmentRef| {
@@ -153,7 +152,7 @@ async fn queued(call: Call) -> Result<Response, Status> {
     let change = queue::find(&session.caller.view()?.directory, &at, number)?.clone();
     let entry = listed.environments.into_iter().flat_map(|it| it.queue).find(|entry| entry.number == number);
     let steps = views::QueuedChange::from(entry.unwrap_or_default()).steps;
-    let diff = preview_queued(&session.caller, &at, &change).await?.diff;
+    let diff = preview_queued(&session.caller, &at, &(number, change)).await?.diff;
     gateway::respond(move || json!({ "steps": steps, "diff": diff })).await
 }
 

@@ -86,7 +86,9 @@ fn of_one(text: String, objection: &Objection) -> Status {
         }
         Objection::RolloutRunning { .. } => reason::ROLLOUT_RUNNING,
         Objection::OffAtSource { .. } | Objection::AheadOfMirror { .. } => reason::MIRRORED,
-        Objection::Stopped { .. } | Objection::AheadOfQueue { .. } => reason::OBJECT_CONFLICT,
+        Objection::Stopped { .. } | Objection::AheadOfQueue { .. } | Objection::NeededByQueue { .. } => {
+            reason::OBJECT_CONFLICT
+        }
         Objection::NeedsApproval { .. } => reason::APPROVAL_NEEDED,
     };
     because(code, reason, text)

@@ -59,6 +59,12 @@ impl Edited {
         }
     }
 
+    /// The old document and the new one.
+    pub(super) fn forms(&self) -> [Forms; 2] {
+        [(&self.old_authored, &self.old), (&self.new_authored, &self.new)]
+            .map(|(authored, served)| Forms { authored: authored.clone(), served: served.clone() })
+    }
+
     /// The two documents in which an object differs. A stop may hide the whole change, which then counts all the same.
     pub(crate) fn sides(&self, id: &str) -> Option<(&Index, &Index)> {
         if self.old.differs(&self.new, id) {
@@ -113,6 +119,8 @@ pub(super) struct Derived {
     /// The resumed flags that no write has changed since their stop.
     pub(super) uncorrected: Vec<Id>,
     pub(super) publications: Vec<Publication>,
+    /// A stop needs an approval, because it could give users something new.
+    pub(super) has_doubtful_stop: bool,
 }
 
 impl Derived {

@@ -1,5 +1,6 @@
 //! Turns the proposal of a change of objects into that of an entry in the queue.
 
+mod neighbours;
 mod plan;
 
 use std::sync::Arc;
@@ -8,14 +9,10 @@ use meridian_model::bounds::{MAX_QUEUE_BYTES, MAX_QUEUED_CHANGE_BYTES, MAX_QUEUE
 use meridian_model::command::Amendment;
 use meridian_model::facts::{Facts, Origin};
 use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
-use meridian_model::{Mutation, Refusal};
+use meridian_model::{EnvironmentRef, Mutation, Refusal};
 
-pub(crate) use self::plan::after_each;
-use super::draft::Derived;
 use super::proposal::{Attempt, Proposal};
-use super::queue::overtaken::value_digests;
 use super::queue::place_in_queue;
-use super::wording::as_argument;
 use super::{Author, Conflict, Effect, Queued, Write, WriteError};
 
 /// The receipt goes on describing the change as it would be made on the newest document.
@@ -24,47 +21,54 @@ pub(super) async fn enqueue(attempt: &Attempt<'_>, mut proposal: Proposal) -> Re
     let Write { at, id, options, .. } = attempt.write;
     let Author::Operator(operator) = &attempt.sender.author else { return Err(Refusal::Stale.into()) };
     let Some(derived) = proposal.derived.as_deref() else { return Ok(proposal) };
-    must_not_be_queued(attempt, derived)?;
-    let Derived { draft, ids, changes, .. } = derived;
-    let drops = proposal.facts.take().map(|facts| facts.drops).unwrap_or_default();
-    let digests = value_digests(draft.newest.old.clone(), ids.clone()).await?;
-    let objects = ids.iter().zip(changes).zip(digests).map(|((id, change), digest)| QueuedObject {
-        id: id.clone(),
-        digest,
-        change: change.clone(),
-    });
-    let change = QueuedChange {
+    let objects = derived.ids.iter().zip(&derived.changes);
+    let asked = QueuedChange {
         ticket: ticket(*id),
         token: *operator.hash(),
         by: attempt.sender.author.name(),
         principal: attempt.sender.author.principal(),
-        objects: objects.collect(),
+        objects: objects
+            .map(|(id, change)| QueuedObject { id: id.clone(), digest: None, change: change.clone() })
+            .collect(),
         message: options.message.clone(),
         overrides: options.overrides(),
         time_ms: 0,
         is_paused: false,
-        plan: plan::plan(attempt, derived).await?,
+        plan: plan::asked(attempt)?,
         halt: None,
+        basis: None,
     };
-    if change.size_bytes() > MAX_QUEUED_CHANGE_BYTES {
-        return Err(WriteError::Invalid(format!(
-            "the change takes {} bytes, and a queued one may take {MAX_QUEUED_CHANGE_BYTES}: merge single fields, \
-                 split it, or wait with `meridian rollout wait {at}`",
-            change.size_bytes()
-        )));
-    }
-    let queue = directory.queue(at).filter(|(number, _)| drops.iter().all(|it| it.number != *number));
-    let queue: Vec<_> = queue.map(|(_, other)| &**other).collect();
+    // Also before the planning, which takes time for each object.
+    must_be_small(at, &asked)?;
+    let drops = proposal.facts.as_ref().map(|facts| facts.drops.clone()).unwrap_or_default();
+    let staying: Vec<_> =
+        directory.queue(at).filter(|(number, _)| drops.iter().all(|it| it.number != *number)).collect();
+    neighbours::must_fit(attempt, &asked, &staying)?;
+    let change = plan::complete(attempt, &proposal, derived.draft.newest.forms(), asked, &staying).await?;
+    must_be_small(at, &change)?;
+    let queue: Vec<_> = staying.iter().map(|(_, other)| &***other).collect();
     if let Some(problem) = why_full(&queue, &change) {
         return Err(Conflict::QueueFull { at: at.clone(), problem }.into());
     }
     let place = place_in_queue(attempt.write, directory);
     proposal.receipt.effect = Effect::Queued(Queued { others: queue.len(), ..place });
     proposal.receipt.entry = Some((0, Arc::new(change.clone())));
+    proposal.receipt.stops.clear();
     let amendment = Amendment::Enqueue(Box::new(change));
     let mutation =
         Some(Mutation::Amend { environment: at.clone(), amendment, reason: options.reason.clone() });
     Ok(Proposal { mutation, facts: Some(Facts { drops, ..attempt.pins().facts(Origin::Queue) }), ..proposal })
+}
+
+fn must_be_small(at: &EnvironmentRef, change: &QueuedChange) -> Result<(), WriteError> {
+    if change.size_bytes() <= MAX_QUEUED_CHANGE_BYTES {
+        return Ok(());
+    }
+    Err(WriteError::Invalid(format!(
+        "the change takes {} bytes, and a queued one may take {MAX_QUEUED_CHANGE_BYTES}: merge single fields, split it, or \
+         wait with `meridian rollout wait {at}`",
+        change.size_bytes()
+    )))
 }
 
 fn why_full(queue: &[&QueuedChange], change: &QueuedChange) -> Option<String> {
@@ -85,20 +89,4 @@ fn why_full(queue: &[&QueuedChange], change: &QueuedChange) -> Option<String> {
     let queued_bytes: usize = queue.iter().map(|other| other.size_bytes()).sum();
     (queued_bytes + change.size_bytes() > MAX_QUEUE_BYTES)
         .then(|| format!("holds {queued_bytes} of its {MAX_QUEUE_BYTES} bytes"))
-}
-
-/// An object has one queued change, because a second one was made without seeing the first. A closing step allows corrections.
-fn must_not_be_queued(attempt: &Attempt<'_>, derived: &Derived) -> Result<(), WriteError> {
-    let at = &attempt.write.at;
-    for (_, change) in attempt.directory.queue(at).filter(|(_, change)| !change.plan.is_closing()) {
-        if let Some(object) = change.objects.iter().find(|object| derived.ids.contains(&object.id)) {
-            let problem = format!(
-                "has a change in the queue, by {}: wait for it, or drop it with `meridian queue remove {at} {}`",
-                change.by,
-                as_argument(&object.id)
-            );
-            return Err(Conflict::Objects(vec![(object.id.clone(), problem)]).into());
-        }
-    }
-    Ok(())
 }

@@ -53,6 +53,7 @@ pub(super) async fn objections(
         guarded(&sender.author, &proposal.pins),
         reverted(write, directory, proposal).map(Objection::Log),
         overwrites,
+        proposal.needed_by_queue.clone(),
         (!of_schemas.is_empty()).then_some(Objection::Schema(of_schemas)),
         (!of_checks.is_empty()).then(|| Objection::Unaccepted {
             at: write.at.clone(),

@@ -17,6 +17,7 @@ use meridian_replication::ProposeError;
 use super::objects::propose_objects;
 use super::pipeline::{Job, MAX_ATTEMPTS};
 use super::proposal::{Attempt, Proposal};
+use super::queue::overtaken::overtake;
 use super::syncs::{State, SyncStatus};
 use super::{
     Conflict, MirrorOptions, NamedChange, Options, Pace, Receipt, Sender, Shared, What, Write, WriteError,
@@ -63,6 +64,7 @@ pub(super) async fn submit(
             }
             (None, _, None) => return Err(WriteError::Interrupted),
         };
+        Box::pin(overtake(&job.on(&view), &mut proposal)).await?;
         if let Some(hold) = document::judge(&job.on(&view), &mut proposal).await? {
             proposal = Proposal::nothing(&view.directory, &write.at).held(hold);
         }

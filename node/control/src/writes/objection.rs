@@ -62,6 +62,13 @@ pub(crate) enum Objection {
         at: EnvironmentRef,
         id: Id,
     },
+    /// The write deletes an object that the queued change with this number needs.
+    NeededByQueue {
+        at: EnvironmentRef,
+        id: Id,
+        number: u64,
+        by: String,
+    },
     Schema(Vec<Finding>),
     Unaccepted {
         at: EnvironmentRef,
@@ -85,7 +92,7 @@ pub(crate) enum OperatorStep {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum WayToApproval {
     Queue,
-    KnownValue,
+    QueuedStop,
     FlagRollback,
     ListInGit,
     FileInGit,
@@ -160,6 +167,12 @@ impl Objection {
             Self::AheadOfQueue { id, .. } => {
                 format!(
                     "a change that reaches {} is still queued, so a resume would serve the older rules",
+                    Shown(id)
+                )
+            }
+            Self::NeededByQueue { id, number, by, .. } => {
+                format!(
+                    "{} is still in use, because change {number}, which {by} has queued, refers to it",
                     Shown(id)
                 )
             }
@@ -264,6 +277,9 @@ impl Objection {
             Self::AheadOfQueue { at, .. } => format!(
                 ": resume it when that change has left `meridian queue list {at}`; to resume anyway, add --again"
             ),
+            Self::NeededByQueue { at, number, .. } => {
+                format!(": keep it, or first drop that change with `meridian queue remove {at} {number}`")
+            }
             Self::NeedsApproval { way, .. } => format!(": {}", way.advice()),
             Self::Log(_)
             | Self::Pinned { .. }
@@ -278,7 +294,10 @@ impl WayToApproval {
     fn advice(self) -> &'static str {
         match self {
             Self::Queue => "add --queue to ask for an approval",
-            Self::KnownValue => "stop it without --value, or let an admin repeat this with --reason TEXT",
+            Self::QueuedStop => {
+                "the stop could give users something else than a safe value, so add --queue to ask for an approval, or let an \
+                 admin repeat this with --reason TEXT"
+            }
             Self::FlagRollback => {
                 "ask for one with `meridian flag rollback ENV FLAG --to N --queue`, or let an admin repeat this with --reason TEXT"
             }

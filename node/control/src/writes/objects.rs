@@ -4,7 +4,6 @@
 mod conflicts;
 mod counterparts;
 mod derive;
-mod merges;
 mod message;
 mod needed_values;
 mod pins;
@@ -38,7 +37,6 @@ use super::{
     Effect, Kind, Mode, NamedChange, Pace, Receipt, Route, Write, WriteError, check_objects, schedule,
 };
 use crate::writes::draft::{Draft, Edited};
-pub(crate) use derive::resolve;
 
 pub(super) async fn propose_objects(
     attempt: &Attempt<'_>,
@@ -85,7 +83,7 @@ pub(super) async fn propose_with_lost(
     let is_now =
         route == Route::Immediate && (stages.delay() || options.pace == Pace::Now || kind == Kind::Stop);
     let is_queued = route == Route::Queued;
-    if route != Route::Immediate {
+    if route != Route::Immediate && kind != Kind::Stop {
         stops::refuse_delay(attempt, changes)?;
     }
     if let Some(rollout) = running
@@ -132,8 +130,11 @@ pub(super) async fn propose_with_lost(
         written: if is_kill_switch { None } else { Written::objects(&draft.newest, &derived.ids) },
         ..describe(draft, newest_version)
     };
-    // No check stands in the way of a kill switch or a rollback. Each queued change has passed them alone.
-    let is_checked = !only_switches && kind != Kind::Rollback && attempt.queued.is_empty();
+    // No check stands in the way of a kill switch, a rollback or a closing step. Of several queued changes, each has passed them alone.
+    let is_checked = !only_switches
+        && kind != Kind::Rollback
+        && attempt.queued.len() <= 1
+        && attempt.queued.iter().all(|(_, change)| !change.plan.is_closing());
     let unchecked = if is_checked { candidates(bases, draft) } else { Vec::new() };
     if is_queued {
         let mut receipt = describe(environment.head);
@@ -197,16 +198,13 @@ pub(super) async fn propose_with_lost(
     Ok(Proposal { unchecked, ..with_facts(attempt, derived, Some(publish), receipt).await? })
 }
 
-/// Describes changes on the newest document, without the checks of a write, and returns the document with them.
-pub(super) async fn preview(
-    attempt: &Attempt<'_>,
-    changes: &[NamedChange],
-) -> Result<(Receipt, Arc<Index>), WriteError> {
+/// Describes changes on the newest document, without the checks of a write.
+pub(super) async fn preview(attempt: &Attempt<'_>, changes: &[NamedChange]) -> Result<Receipt, WriteError> {
     let at = &attempt.write.at;
     let head = attempt.directory.head(at);
     let bases = Bases { newest: attempt.directory.release(at, head), ..Bases::default() };
     let derived = derive(attempt, changes, None, bases).await?;
-    Ok((describe(&derived.draft, head), derived.draft.newest.new))
+    Ok(describe(&derived.draft, head))
 }
 
 fn candidates(bases: Bases<'_>, draft: &Draft) -> Vec<Candidate> {

@@ -268,7 +268,7 @@ impl Pins<'_> {
         match self.write.options.pace {
             _ if matches!(origin, Origin::Rollback | Origin::Abort | Origin::Revert) => false,
             _ if self.write.kind() == Kind::Stop => false,
-            Pace::Now => false,
+            Pace::Now | Pace::Unstaged => false,
             Pace::Named(_) => true,
             Pace::Policy => self.directory.policy_of(&self.write.at).is_some_and(|(_, it)| it.has_stages()),
         }

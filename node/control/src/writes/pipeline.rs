@@ -64,6 +64,7 @@ impl<'a> Job<'a> {
             documents,
             directory: &view.directory,
             syncs: &self.shared.syncs,
+            adoption: &self.shared.access.adoption,
             revision: view.revision,
             now_ms,
         }

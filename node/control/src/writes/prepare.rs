@@ -1,5 +1,6 @@
 //! One attempt of a write: propose, judge, describe.
 
+use meridian_flags::harmless::Harmless;
 use meridian_model::Mutation;
 use meridian_model::facts::Origin;
 
@@ -9,34 +10,76 @@ use super::lists::propose_list;
 use super::objects::{propose_flag_rollback, propose_objects};
 use super::proposal::{Attempt, Proposal};
 use super::publish::propose_publish;
-use super::queue::overtaken;
+use super::queue::overtaken::overtake;
 use super::reconciliation::propose_reconciliation;
 use super::rollback::propose_rollback;
 use super::route::{Stages, route};
 use super::validation::Validated;
+use super::yielding::is_unrelated_rollout;
 use super::{
-    Conflict, Effect, Kind, Mode, Objection, Route, Timing, WhenBusy, Write, WriteError, judge, schemas,
+    Conflict, Effect, Kind, Mode, Objection, Options, Pace, Route, Timing, WhenBusy, Write, WriteError,
+    harmlessness, judge, schemas,
 };
+
+/// A proposal with all that stands against it.
+type Judged = (Proposal, Vec<Objection>);
 
 pub(super) async fn prepare(attempt: &Attempt<'_>, what: &Validated<'_>) -> Result<Proposal, WriteError> {
     let options = &attempt.write.options;
-    let mut proposal = propose(attempt, what).await?;
-    let mut objections = judge::objections(attempt, &mut proposal).await?;
-    let needs_approval = objections.iter().any(|it| matches!(it, Objection::NeedsApproval { .. }));
-    if needs_approval && options.when_busy == WhenBusy::Queue {
-        let mut request = attempt.write.clone();
-        request.options.timing = Some(Timing::default());
-        let attempt = &Attempt { write: &request, ..*attempt };
-        proposal = Box::pin(propose(attempt, what)).await?;
-        objections = Box::pin(judge::objections(attempt, &mut proposal)).await?;
-    }
+    let first = judged(attempt, what).await?;
+    let needs_approval = first.1.iter().any(|it| matches!(it, Objection::NeedsApproval { .. }));
+    let (mut proposal, objections) = match options.when_busy {
+        WhenBusy::Queue if needs_approval => {
+            judged_with(attempt, what, Options { timing: Some(Timing::default()), ..options.clone() }).await?
+        }
+        WhenBusy::Yield if !needs_approval && is_unrelated_rollout(attempt, &first.0).await? => {
+            Box::pin(beside_rollout(attempt, what, &first.0)).await?
+        }
+        _ => first,
+    };
     if options.mode == Mode::Plan {
         proposal.receipt.objections = objections;
     } else {
         judge::refuse(attempt.write, objections)?;
     }
-    describe(attempt, &mut proposal).await?;
+    describe(attempt, &mut proposal).await;
     Ok(proposal)
+}
+
+async fn judged(attempt: &Attempt<'_>, what: &Validated<'_>) -> Result<Judged, WriteError> {
+    let mut proposal = propose(attempt, what).await?;
+    let objections = judge::objections(attempt, &mut proposal).await?;
+    Ok((proposal, objections))
+}
+
+/// Proposes the same write with other options.
+async fn judged_with(
+    attempt: &Attempt<'_>,
+    what: &Validated<'_>,
+    options: Options,
+) -> Result<Judged, WriteError> {
+    let write = &Write { options, ..attempt.write.clone() };
+    Box::pin(judged(&Attempt { write, ..*attempt }, what)).await
+}
+
+/// An edit passes the running rollout if it only moves users to safe values in both of its versions, and otherwise waits for it.
+async fn beside_rollout(
+    attempt: &Attempt<'_>,
+    what: &Validated<'_>,
+    staged: &Proposal,
+) -> Result<Judged, WriteError> {
+    let options = &attempt.write.options;
+    if harmlessness::of_proposal(attempt, staged).await? == Some(Harmless::Safer) {
+        match judged_with(attempt, what, Options { pace: Pace::Unstaged, ..options.clone() }).await {
+            Ok(passing) if harmlessness::of_proposal(attempt, &passing.0).await?.is_some() => {
+                return Ok(passing);
+            }
+            Err(error) if !error.is_refusal() => return Err(error),
+            // It may name a segment that only the rollout has.
+            Ok(_) | Err(_) => {}
+        }
+    }
+    judged_with(attempt, what, Options { when_busy: WhenBusy::Queue, ..options.clone() }).await
 }
 
 async fn propose(attempt: &Attempt<'_>, what: &Validated<'_>) -> Result<Proposal, WriteError> {
@@ -62,21 +105,24 @@ async fn propose(attempt: &Attempt<'_>, what: &Validated<'_>) -> Result<Proposal
     }?;
     let route = route(kind, options, Stages::of(directory, at));
     proposal.receipt.route = Some(route);
-    if route == Route::Queued && proposal.receipt.effect != Effect::Unchanged {
-        proposal = Box::pin(enqueue(attempt, proposal)).await?;
-    }
     if !options.schemas.is_empty() {
         Box::pin(schemas::change(attempt, &mut proposal)).await?;
     }
     if directory.schemas(at).next().is_some() {
         Box::pin(schemas::remove_inherited(attempt, &mut proposal)).await?;
     }
+    if directory.queue(at).next().is_some() {
+        Box::pin(overtake(attempt, &mut proposal)).await?;
+    }
+    if route == Route::Queued && proposal.receipt.effect != Effect::Unchanged {
+        proposal = Box::pin(enqueue(attempt, proposal)).await?;
+    }
     Ok(proposal)
 }
 
-/// Adds what a refused write need not wait for: the words about a document, and the queued changes that it overtakes.
-async fn describe(attempt: &Attempt<'_>, proposal: &mut Proposal) -> Result<(), WriteError> {
-    let Write { at, options, .. } = attempt.write;
+/// Adds the words about a document, which a refused write need not wait for.
+async fn describe(attempt: &Attempt<'_>, proposal: &mut Proposal) {
+    let options = &attempt.write.options;
     let is_asked =
         attempt.write.kind() == Kind::Document && (options.describes || options.mode == Mode::DryRun);
     if let Some(Mutation::Publish { document, .. }) = &proposal.mutation
@@ -89,8 +135,4 @@ async fn describe(attempt: &Attempt<'_>, proposal: &mut Proposal) -> Result<(), 
             facts.changed.get_or_insert(record);
         }
     }
-    if attempt.directory.queue(at).next().is_some() {
-        Box::pin(overtaken::drop_with(attempt, proposal)).await?;
-    }
-    Ok(())
 }

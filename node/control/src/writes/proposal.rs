@@ -4,17 +4,19 @@ use std::sync::Arc;
 
 use meridian_flags::findings::Finding;
 use meridian_flags::formats::change::Content;
+use meridian_flags::pins::Forms;
 use meridian_model::facts::Facts;
 use meridian_model::queue::QueuedChange;
 use meridian_model::rollout::{Overrides, Pace};
 use meridian_model::state::{Directory, PublishPlan};
 use meridian_model::{Document, EnvironmentRef, Mutation, Refusal, Release, Version};
+use meridian_serve::adoption::AdoptionTracker;
 
 use super::documents::Documents;
 use super::draft::Derived;
 use super::pins::{MetPins, Pins};
 use super::syncs::Syncs;
-use super::{Effect, Receipt, Sender, Write};
+use super::{Effect, Objection, Receipt, Sender, Write, WriteError};
 
 /// A write on one view of the state.
 pub(super) struct Attempt<'a> {
@@ -25,6 +27,7 @@ pub(super) struct Attempt<'a> {
     pub(super) documents: &'a Documents<'a>,
     pub(super) directory: &'a Directory,
     pub(super) syncs: &'a Syncs,
+    pub(super) adoption: &'a AdoptionTracker,
     pub(super) revision: u64,
     pub(super) now_ms: u64,
 }
@@ -44,6 +47,10 @@ pub(super) struct Proposal {
     pub(super) derived: Option<Box<Derived>>,
     /// For a `flag rollback` without a version, the time of the oldest change that it undoes.
     pub(super) undone_ms: Option<u64>,
+    /// It only switches off what a mirror's source has off, in flags whose safe value is false.
+    pub(super) follows_switch_off: bool,
+    /// Set if it deletes what a queued change needs.
+    pub(super) needed_by_queue: Option<Objection>,
 }
 
 /// A document that is to replace another.
@@ -69,7 +76,17 @@ pub(super) enum CandidateKind {
 impl Proposal {
     pub(super) fn new(mutation: Option<Mutation>, facts: Option<Facts>, receipt: Receipt) -> Self {
         let pins = MetPins::default();
-        Self { mutation, facts, receipt, pins, unchecked: Vec::new(), derived: None, undone_ms: None }
+        Self {
+            mutation,
+            facts,
+            receipt,
+            pins,
+            unchecked: Vec::new(),
+            derived: None,
+            undone_ms: None,
+            follows_switch_off: false,
+            needed_by_queue: None,
+        }
     }
 
     pub(super) fn nothing(directory: &Directory, at: &EnvironmentRef) -> Self {
@@ -112,6 +129,32 @@ impl Attempt<'_> {
     pub(super) fn pins(&self) -> Pins<'_> {
         let Self { write, sender, documents, directory, now_ms, .. } = *self;
         Pins { write, sender, documents, directory, now_ms }
+    }
+
+    /// The newest document after a proposal. `None` if that makes no release, or if its document has no index.
+    pub(super) async fn forms_after(&self, proposal: &Proposal) -> Result<Option<Forms>, WriteError> {
+        let at = &self.write.at;
+        let restored = match &proposal.mutation {
+            Some(Mutation::Publish { document, .. } | Mutation::Rollback { kept: Some(document), .. }) => {
+                return self.forms_of(document).await;
+            }
+            Some(Mutation::StepRollout { .. } | Mutation::Rollback { to_version: 0, .. }) => {
+                self.directory.settled(at)
+            }
+            Some(Mutation::Rollback { to_version, .. }) => self.directory.release(at, *to_version),
+            _ => None,
+        };
+        let Some(restored) = restored else { return Ok(None) };
+        self.forms_of(&self.documents.stored(restored).await?).await
+    }
+
+    /// For a document that the write has made or met. `None` if it has no index.
+    pub(super) async fn forms_of(&self, document: &Document) -> Result<Option<Forms>, WriteError> {
+        let served = self.documents.index(document).await?.ok();
+        Ok(served.map(|served| Forms {
+            authored: self.documents.authored(document).unwrap_or(served.clone()),
+            served,
+        }))
     }
 
     /// The release that a write would make.

@@ -2,21 +2,20 @@
 
 pub(super) mod overtaken;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_flags::findings::{Finding, rule};
-use meridian_flags::pins::{Maker, only_stops, stop_of};
-use meridian_model::facts::{DroppedChange, Origin};
+use meridian_flags::objects::Id;
+use meridian_flags::pins::Maker;
+use meridian_model::facts::Origin;
 use meridian_model::queue::plan::Approval;
-use meridian_model::queue::{Intent, ObjectChange, QueuedChange, QueuedObject, ticket};
+use meridian_model::queue::{QueuedChange, QueuedObject, ticket};
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Shown};
 
-use super::draft::Derived;
 use super::proposal::Attempt;
 use super::wording::what_was_done;
-use super::{Author, Mode, Queued, Receipt, Write, WriteError};
+use super::{Author, Mode, Queued, Write, WriteError};
 
 /// The part of a message that names the objects of one queued change.
 const MAX_NAMED_BYTES: usize = 256;
@@ -40,53 +39,29 @@ pub(super) fn entry_of(write: &Write, directory: &Directory) -> Option<Numbered>
     found.map(|(number, change)| (number, change.clone()))
 }
 
-/// A stop or a switch to off drops the queued changes of its flag, because one of them could switch it on.
-pub(super) fn overtake(
-    attempt: &Attempt<'_>,
-    derived: &Derived,
-    receipt: &mut Receipt,
-) -> Vec<DroppedChange> {
-    let Write { at, options, .. } = attempt.write;
-    let intents: BTreeMap<_, _> =
-        derived.ids.iter().zip(derived.changes.iter().map(ObjectChange::intent)).collect();
-    // An alert repeats its stop while the flag's correction waits. That correction cannot undo the stop.
-    let repeated = if options.is_automatic && derived.draft.changed.is_empty() {
-        only_stops(&attempt.pins().all())
-    } else {
-        Vec::new()
-    };
-    let is_in_the_way = |object: &&QueuedObject| {
-        matches!(intents.get(&object.id), Some(Intent::Off | Intent::Stop))
-            && (matches!(object.change.intent(), Intent::Resume | Intent::On)
-                || stop_of(&repeated, &object.id).is_none())
-    };
-    let mut drops = Vec::new();
-    for (number, change) in
-        attempt.directory.queue(at).filter(|(_, change)| !change.only_stops() && !change.plan.is_closing())
-    {
-        if let Some(QueuedObject { id, .. }) = change.objects.iter().find(is_in_the_way) {
-            let text = format!("the change of {} that {} has queued is dropped", Shown(id), change.by);
-            receipt.warnings.push(Finding::warning(rule::QUEUE_DROPPED, text).at(id));
-            let mut why = format!("{} switched {} off", attempt.sender.author.name(), Shown(id));
-            if !attempt.write.options.reason.is_empty() {
-                why = format!("{why}: {}", attempt.write.options.reason);
-            }
-            drops.push(DroppedChange { number, why });
-        }
-    }
-    drops
-}
-
 pub(super) fn is_due(directory: &Directory, at: &EnvironmentRef) -> bool {
-    due_changes(directory, at).next().is_some()
+    !due_changes(directory, at).is_empty()
 }
 
-pub(super) fn due_changes<'a>(
-    directory: &'a Directory,
-    at: &'a EnvironmentRef,
-) -> impl Iterator<Item = (u64, &'a Arc<QueuedChange>)> {
-    let is_free = directory.running_rollout(at).is_none() && !directory.is_locked(at);
-    directory.queue(at).filter(move |(_, change)| is_free && directory.wait_of(change).is_none())
+/// A closing step and an approved stop reach all regions immediately, also during a rollout.
+pub(super) fn is_urgent(change: &QueuedChange) -> bool {
+    change.plan.is_closing() || change.only_stops()
+}
+
+/// The changes to release now, in the order of their times: the urgent ones, or else the first one of each object.
+pub(super) fn due_changes(directory: &Directory, at: &EnvironmentRef) -> Vec<Numbered> {
+    let due = directory
+        .queue(at)
+        .filter(|(_, change)| !directory.is_locked(at) && directory.wait_of(change).is_none());
+    let mut due: Vec<_> = due.map(|(number, change)| (number, change.clone())).collect();
+    due.sort_by_key(|(_, change)| change.plan.time_ms().unwrap_or(change.time_ms));
+    if directory.running_rollout(at).is_some() || due.iter().any(|(_, change)| is_urgent(change)) {
+        due.retain(|(_, change)| is_urgent(change));
+        return due;
+    }
+    let mut seen = BTreeSet::new();
+    due.retain(|(_, change)| change.ids().filter(|id| !seen.insert(Id::clone(id))).count() == 0);
+    due
 }
 
 /// A staged write waits for a queue that is due, because it would hold that up for another rollout.

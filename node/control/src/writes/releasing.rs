@@ -1,25 +1,21 @@
-//! The leader's task that releases each queued step when nothing holds it back any more, and the previews of such steps.
+//! The leader's task that releases each queued step when nothing holds it back any more.
 
-use std::collections::BTreeMap;
 use std::convert::Infallible;
-use std::sync::Arc;
+use std::slice::from_ref;
 use std::time::Duration;
 
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::objects::Index;
-use meridian_model::facts::{ChangedIds, DroppedChange, Facts, Origin};
+use meridian_model::facts::{DroppedChange, Facts, Origin};
 use meridian_model::issuer::Principal;
-use meridian_model::queue::QueuedChange;
-use meridian_model::queue::plan::Approval;
 use meridian_model::{EnvironmentRef, Refusal, RequestId, Shown, Version};
 use meridian_replication::platform::offload;
 use meridian_replication::reads::catalog::View;
 use uuid::Uuid;
 
-use super::objects::preview;
 use super::pipeline::Job;
-use super::queue::{Numbered, due_changes, is_due, overtaken};
-use super::{Mode, NamedChange, Options, Pace, Receipt, Sender, What, Write, WriteError, Writes};
+use super::queue::{Numbered, due_changes, is_due, is_urgent, overtaken};
+use super::steps::named;
+use super::{Options, Pace, Sender, What, Write, WriteError, Writes, harmlessness};
 
 /// The actor in the audit log, and the author of the release.
 const ACTOR: &str = "queue";
@@ -41,7 +37,6 @@ impl Writes {
     /// The leader's task that releases each step that is due.
     pub(crate) async fn release_queues(&self) -> Infallible {
         let mut ticks = meridian_serve::ticks(ROUND_INTERVAL);
-        let mut compared = BTreeMap::new();
         let mut counted_ms = self.handle().now_ms();
         loop {
             ticks.tick().await;
@@ -52,12 +47,7 @@ impl Writes {
             let directory = &view.directory;
             let queues = directory.queues();
             counted_ms = self.0.interventions.count_halts(directory, &queues, counted_ms);
-            compared.retain(|at, _| queues.contains(at));
             for at in &queues {
-                let seen = (directory.head(at), directory.pinning(at).map(|pinning| pinning.counter));
-                if compared.get(at) != Some(&seen) && self.drop_overtaken(&view, at).await.is_ok() {
-                    compared.insert(at.clone(), seen);
-                }
                 if is_due(directory, at)
                     && let Err(error) = self.release_queue(at).await
                 {
@@ -67,74 +57,41 @@ impl Writes {
         }
     }
 
-    async fn drop_overtaken(&self, view: &View, at: &EnvironmentRef) -> Result<(), WriteError> {
-        if overtaken::watched(&view.directory, at).next().is_none() {
-            return Ok(());
-        }
-        let sender = Sender::of_cluster(ACTOR, RELEASE_TIMEOUT);
-        let newest = view.directory.find_release(at, view.directory.head(at))?;
-        let write = write_of(at, newest.version, &[]);
-        let job = Job::new(&self.0, &sender, &write);
-        let Ok(index) = job.documents.index_of(&newest).await? else { return Ok(()) };
-        let found = overtaken::in_document(&view.directory, at, index).await?;
-        let drops = found.into_iter().map(|(number, _, id)| DroppedChange {
-            number,
-            why: format!("{} changed {}", newest.author, Shown(&id)),
-        });
-        let drops: Vec<_> = drops.collect();
-        if drops.is_empty() {
-            return Ok(());
-        }
-        // The log takes the drops only while this version is the newest.
-        let changed = Some(ChangedIds::new(newest.version, &[]));
-        // A drop of the queue's own raises an alert.
-        let is_automatic = matches!(newest.provenance.origin, Some(Origin::Revert | Origin::Mirror));
-        let facts = job.on(view).pins().facts(if is_automatic { Origin::Queue } else { Origin::Objects });
-        job.log.amend(Facts { drops, changed, ..facts }).await
-    }
-
-    /// The newest document with the next step of each of these changes. Any member answers.
-    pub(crate) async fn with_next_steps(
-        &self,
-        view: &View,
-        sender: &Sender,
-        at: &EnvironmentRef,
-        changes: &[&QueuedChange],
-    ) -> Result<Arc<Index>, WriteError> {
-        let mut write = write_of(at, view.directory.head(at), changes);
-        write.options.mode = Mode::DryRun;
-        let job = Job::new(&self.0, sender, &write);
-        Ok(preview(&job.on(view), &named_changes(changes)).await?.1)
-    }
-
-    /// Describes a queued change as if it were made now. Any member answers.
-    pub(crate) async fn preview_queued(
-        &self,
-        view: &View,
-        sender: &Sender,
-        at: &EnvironmentRef,
-        change: &QueuedChange,
-    ) -> Result<Receipt, WriteError> {
-        let mut write = write_of(at, view.directory.head(at), &[change]);
-        write.options.mode = Mode::DryRun;
-        let job = Job::new(&self.0, sender, &write);
-        Ok(preview(&job.on(view), &named_changes(&[change])).await?.0)
-    }
-
     /// Holds no turn while it checks, so that a long queue delays no kill switch.
     async fn release_queue(&self, at: &EnvironmentRef) -> Result<(), WriteError> {
         let sender = Sender::of_cluster(ACTOR, RELEASE_TIMEOUT);
         self.handle().barrier(RELEASE_TIMEOUT).await?;
+        let due = due_changes(&self.handle().catalog().view().directory, at);
+        if !due.iter().any(|(_, change)| is_urgent(change)) {
+            return self.release(&sender, at, due).await;
+        }
+        // Each goes alone, and none waits for one that fails.
+        let mut result = Ok(());
+        for urgent in due {
+            result = result.and(self.release(&sender, at, vec![urgent]).await);
+        }
+        result
+    }
+
+    /// Drops those of the changes that no longer fit, and makes one release of as many others as can share it.
+    async fn release(
+        &self,
+        sender: &Sender,
+        at: &EnvironmentRef,
+        due: Vec<Numbered>,
+    ) -> Result<(), WriteError> {
         let view = self.handle().catalog().view();
         let head = view.directory.find_environment(at)?.head;
         let mut fit = Vec::new();
         let mut mitigations = Vec::new();
         let mut drops = Vec::new();
-        for (number, change) in due_changes(&view.directory, at) {
-            match self.judge(&view, &sender, at, change).await? {
-                Verdict::Fits => fit.push((number, change.clone())),
-                Verdict::GoesFirst => mitigations.push((number, change.clone())),
-                Verdict::Dropped(why) => drops.push(DroppedChange { number, why }),
+        for entry in
+            due.into_iter().filter(|(number, change)| view.directory.queued(at, *number) == Some(change))
+        {
+            match self.judge(&view, sender, at, &entry).await? {
+                Verdict::Fits => fit.push(entry),
+                Verdict::GoesFirst => mitigations.push(entry),
+                Verdict::Dropped(why) => drops.push(DroppedChange { number: entry.0, why }),
             }
         }
         // Mitigations get a rollout of their own, because a check or an alert may abort one that also has a launch.
@@ -148,13 +105,13 @@ impl Writes {
         }
         if !drops.is_empty() {
             let write = write_of(at, head, &[]);
-            let job = Job::new(&self.0, &sender, &write);
+            let job = Job::new(&self.0, sender, &write);
             job.log.amend(Facts { drops, ..job.on(&view).pins().facts(Origin::Queue) }).await?;
         }
         let release = async |queued: &[Numbered]| {
-            let write = write_of(at, head, &queued.iter().map(|(_, change)| &**change).collect::<Vec<_>>());
+            let write = write_of(at, head, queued);
             write.check()?;
-            Job::new(&self.0, &sender, &write).releasing(queued).run().await.map(drop)
+            Job::new(&self.0, sender, &write).releasing(queued).run().await.map(drop)
         };
         match &fit[..] {
             [] => Ok(()),
@@ -172,9 +129,9 @@ impl Writes {
         view: &View,
         sender: &Sender,
         at: &EnvironmentRef,
-        change: &QueuedChange,
+        entry: &Numbered,
     ) -> Result<Verdict, WriteError> {
-        let directory = &view.directory;
+        let (directory, change) = (&view.directory, &entry.1);
         // A token that has only expired or was rotated has made its change in good standing. The log itself drops the
         // changes of a revoked sign-in, and from state version 9 on those of any token.
         let is_revoked = change.plan.is_plain()
@@ -186,11 +143,10 @@ impl Writes {
             return Ok(Verdict::Dropped(format!("the token of {} was revoked", change.by)));
         }
         let head = directory.find_environment(at)?.head;
-        let write = write_of(at, head, &[change]);
-        let job = Job::new(&self.0, sender, &write);
-        // A stop takes nothing from the document on which it was made.
-        if !change.only_stops()
-            && !change.plan.is_closing()
+        let write = write_of(at, head, from_ref(entry));
+        let job = Job::new(&self.0, sender, &write).releasing(from_ref(entry));
+        if change.basis.is_none()
+            && !is_urgent(change)
             && let Ok(newest) = job.documents.index_of(&*directory.find_release(at, head)?).await?
         {
             let queued = change.clone();
@@ -202,16 +158,25 @@ impl Writes {
                 )));
             }
         }
+        let attempt = job.on(view);
         match job.check(view).await {
             // The cluster has no capacity for another rollout now, which is not the fault of this change.
             Err(error @ WriteError::Refused(Refusal::LimitReached { .. } | Refusal::ShareReached { .. })) => {
                 Err(error)
             }
             Err(error) if error.is_refusal() => {
-                Ok(Verdict::Dropped(format!("the leader refuses it now: {error}")))
+                Ok(Verdict::Dropped(format!("the leader refuses it now: {}", overtaken::cause(&error))))
             }
-            checked => {
-                let goes_first = job.on(view).begins_mitigation(checked?).await?;
+            Err(error) => Err(error),
+            Ok(checked)
+                if change.is_harmless() && harmlessness::of_proposal(&attempt, &checked).await?.is_none() =>
+            {
+                Ok(Verdict::Dropped(
+                    "it was harmless when it was queued, but could now give users something new".to_owned(),
+                ))
+            }
+            Ok(checked) => {
+                let goes_first = !is_urgent(change) && attempt.begins_mitigation(checked).await?;
                 Ok(if goes_first { Verdict::GoesFirst } else { Verdict::Fits })
             }
         }
@@ -219,31 +184,30 @@ impl Writes {
 }
 
 /// One write with all of these changes. It is refused if one of their objects changes after `head`.
-fn write_of(at: &EnvironmentRef, head: Version, changes: &[&QueuedChange]) -> Write {
+pub(super) fn write_of(at: &EnvironmentRef, head: Version, queued: &[Numbered]) -> Write {
+    let changes: Vec<_> = queued.iter().map(|(_, change)| change).collect();
+    let is_closing = changes.iter().any(|change| change.plan.is_closing());
     let mut accepted: Vec<_> =
         changes.iter().flat_map(|change| change.overrides.accepted.iter().cloned()).collect();
     accepted.sort_unstable();
     accepted.dedup();
     let options = Options {
         based_on: Some(head),
-        is_approved: changes
-            .iter()
-            .all(|change| change.plan.approval != Approval::NotAsked || change.plan.steps_done > 0),
-        pace: if changes.iter().any(|change| change.plan.is_now) { Pace::Now } else { Pace::Policy },
+        pace: match changes.iter().any(|change| change.plan.is_now) {
+            true => Pace::Now,
+            false if is_closing => Pace::Unstaged,
+            false => Pace::Policy,
+        },
         accepted: Accepted(accepted),
-        again: changes.iter().any(|change| change.overrides.again),
+        again: is_closing || changes.iter().any(|change| change.overrides.again),
         // The audit has the reason of each change from when it was queued.
-        reason: match changes {
+        reason: match changes[..] {
             [only] => only.overrides.reason.clone(),
             _ => String::new(),
         },
         ..Options::default()
     };
-    let what = What::Objects { changes: named_changes(changes), format: None };
+    let what =
+        What::Objects { changes: changes.iter().flat_map(|change| named(change)).collect(), format: None };
     Write { at: at.clone(), id: RequestId(Uuid::new_v4().into_bytes()), what, options }
-}
-
-fn named_changes(changes: &[&QueuedChange]) -> Vec<NamedChange> {
-    let objects = changes.iter().flat_map(|change| &change.objects);
-    objects.map(|object| NamedChange { name: object.id.to_string(), change: object.change.clone() }).collect()
 }

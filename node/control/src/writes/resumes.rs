@@ -6,6 +6,7 @@ use std::time::Duration;
 use meridian_flags::objects::{Id, has_other_form};
 use meridian_flags::pins::stop_of;
 use meridian_model::pin::Cause;
+use meridian_model::queue::plan::Start;
 use meridian_model::queue::{Intent, ObjectChange, QueuedChange};
 
 use super::draft::Derived;
@@ -54,9 +55,13 @@ fn launched<'a>(attempt: &Attempt<'_>, derived: &'a Derived) -> impl Iterator<It
     derived.with_intent(Intent::Resume).filter(move |id| stop_of(&pins, id).is_some() && !derived.is_off(id))
 }
 
-/// The queued changes of a flag, of the entry around it and of the segments that it uses, unless they only switch on.
+/// The queued changes of a flag, of the entry around it and of the segments that it uses, unless they only switch on or
+/// have a time of their own.
 fn queued_corrections<'a>(attempt: &Attempt<'a>, derived: &Derived, id: &Id) -> Vec<&'a QueuedChange> {
-    let queue = || attempt.directory.queue(&attempt.write.at).map(|(_, change)| &**change);
+    let queue = || {
+        let all = attempt.directory.queue(&attempt.write.at).map(|(_, change)| &**change);
+        all.filter(|change| change.plan.start == Start::Soon)
+    };
     if queue().next().is_none() {
         return Vec::new();
     }

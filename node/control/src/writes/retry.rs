@@ -84,7 +84,9 @@ pub(super) async fn first_receipt(
         (Validated::Objects { changes, .. }, Outcome::Published { version, .. }) => {
             return Ok(Receipt { revision, ..repeated_objects(attempt, changes, *version).await? });
         }
-        (Validated::Objects { .. }, Outcome::Done) if write.options.when_busy == WhenBusy::Queue => {
+        (Validated::Objects { .. }, Outcome::Done)
+            if matches!(write.options.when_busy, WhenBusy::Queue | WhenBusy::Yield) =>
+        {
             let queued = Effect::Queued(place_in_queue(write, directory));
             Receipt { entry: entry_of(write, directory), ..Receipt::new(queued, directory.head(&write.at)) }
         }

@@ -44,9 +44,10 @@ impl Stages {
 
 pub(super) fn route(kind: Kind, options: &Options, stages: Stages) -> Route {
     match kind {
-        Kind::Stop | Kind::Rollback | Kind::List | Kind::Reconciliation | Kind::Schemas => Route::Immediate,
+        // A stop has a timing only if it waits for an approval.
         _ if options.timing.is_some() => Route::Queued,
-        _ if options.pace == Pace::Now => Route::Immediate,
+        Kind::Stop | Kind::Rollback | Kind::List | Kind::Reconciliation | Kind::Schemas => Route::Immediate,
+        _ if matches!(options.pace, Pace::Now | Pace::Unstaged) => Route::Immediate,
         Kind::Resume | Kind::Switch if stages.spare_switches => Route::Immediate,
         _ if stages.is_rolling_out && options.when_busy == WhenBusy::Queue => Route::Queued,
         _ if stages.delay() || matches!(options.pace, Pace::Named(_)) => Route::Staged,

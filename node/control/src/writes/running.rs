@@ -4,6 +4,7 @@
 
 use meridian_model::rollout::{Rollout, RolloutState, duration_text};
 use meridian_model::{EnvironmentRef, Refusal};
+use meridian_serve::adoption::AdoptionTracker;
 
 use super::objection::OperatorStep;
 use super::{Objection, Shared, WriteError};
@@ -31,10 +32,8 @@ fn explained(shared: &Shared, at: &EnvironmentRef, refusal: &Refusal) -> Option<
     let directory = &shared.handle.catalog().view().directory;
     let rollout = directory.running_rollout(at).filter(|it| it.version == version)?;
     let author = directory.release(at, version).map(|release| format!(" by {}", release.author));
-    let held = (&at.to_string(), version, rollout.stage());
-    let holds = shared.access.adoption.holds.lock();
-    let hold = holds.iter().find(|hold| (&hold.environment, hold.version, hold.stage) == held);
-    let progress = progress(rollout, hold.map(|hold| hold.reason.as_str()), directory.ticks());
+    let progress =
+        progress(rollout, hold(&shared.access.adoption, at, rollout).as_deref(), directory.ticks());
     let step = if rollout.state == RolloutState::Paused {
         Some(OperatorStep::Resume)
     } else {
@@ -43,6 +42,16 @@ fn explained(shared: &Shared, at: &EnvironmentRef, refusal: &Refusal) -> Option<
     let fact =
         format!("{at} is rolling out version {version}{}, which {progress}", author.unwrap_or_default());
     Some(Objection::RolloutRunning { at: at.clone(), fact, step })
+}
+
+/// Why the leader holds a rollout in its stage, if it does.
+pub(super) fn hold(adoption: &AdoptionTracker, at: &EnvironmentRef, rollout: &Rollout) -> Option<String> {
+    let held = (&at.to_string(), rollout.version, rollout.stage());
+    let holds = adoption.holds.lock();
+    holds
+        .iter()
+        .find(|hold| (&hold.environment, hold.version, hold.stage) == held)
+        .map(|hold| hold.reason.clone())
 }
 
 fn progress(rollout: &Rollout, hold: Option<&str>, ticks: u64) -> String {

@@ -160,6 +160,12 @@ fn changes(
     Ok((changes, warnings))
 }
 
+/// The first value of a document that one of these new schemas refuses. This blocks.
+pub(super) fn first_error(schemas: &[SchemaChange], document: &Index) -> Option<Finding> {
+    let set = schemas.iter().filter_map(|change| Some((&change.id, change.text.as_ref()?)));
+    set.flat_map(|(id, text)| findings(id, text, None, &[document])).find(|it| it.severity == Severity::Error)
+}
+
 fn findings(id: &str, text: &str, old: Option<&Index>, documents: &[&Index]) -> Vec<Finding> {
     let invalid = |why: &str| {
         vec![Finding::error(rule::SCHEMA_INVALID, format!("the schema of {} is refused: {why}", subject(id)))]

@@ -84,7 +84,8 @@ pub enum ObjectCommand {
     #[command(after_help = examples!(
         "meridian flag value shop/live limit 200",
         "meridian flag value shop/live limits 30 --field mb",
-        "meridian flag value shop/live limit --safe-value 50"
+        "meridian flag value shop/live limit --safe-value 50",
+        "meridian flag value shop/live fee 0 --at 2027-03-01T09:00+01:00 --until 2027-03-03T00:00+01:00"
     ))]
     Value(adjust::SetValue),
     /// List, add and remove the rules of a flag or segment
@@ -164,7 +165,7 @@ pub enum ObjectCommand {
     ///
     /// The stop reaches all regions immediately, also during a rollout, and lasts through later publishes, rollbacks
     /// and mirror updates. The safe value is the flag's `meridianSafeValue`, or false for an ordinary on/off flag.
-    /// For any other flag, name the value. --now and --queue make no difference.
+    /// For any other flag, name the value. Where that needs an approval, --queue asks for one.
     #[command(after_help = examples!(
         "meridian flag stop shop/live checkout --reason 'INC-812: charges twice'",
         "meridian flag stop shop/live discount --value 5",
@@ -272,7 +273,7 @@ pub(crate) async fn run(client: &Client, command: ObjectCommand, output: Output)
                 let error = CommandError::new(Kind::Usage, "a stop never waits");
                 return Err(error.hint("schedule `meridian flag disable` instead").into());
             }
-            (terms.now, terms.queue) = (true, false);
+            terms.now = true;
             for id in ids {
                 let mut stop = Edit::default();
                 stop.id = id;

@@ -10,10 +10,7 @@ use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self, Effect, Mode, WhenBusy, WriteResponse};
 use meridian_client::{Accept, Client};
 use serde::Serialize;
-use tokio::time::timeout;
 
-use super::environments::glance_time;
-use super::queue;
 use super::rollout::take_back::TakeBack;
 use super::rollout::wait::WaitArgs;
 use super::write::{self, PinArgs};
@@ -214,9 +211,6 @@ pub(crate) async fn publish(
     super::schemas::note_changed(&response, output);
     let kind = if publish.validate_only { ChangeKind::DryRun } else { ChangeKind::Publish };
     let change = Change { trace_id: Some(trace.id().to_owned()), ..Change::written(kind, at, response) };
-    if publish.replace || publish.now {
-        glance_at_queue(&client, at, output).await;
-    }
     change.show_and_wait(&client, at, publish.wait, output).await
 }
 
@@ -234,16 +228,10 @@ pub(crate) async fn rollback(client: &Client, rollback: Rollback, output: Output
     let response = write::send(client, request).await?;
     let kind = if dry_run { ChangeKind::RollbackDryRun } else { ChangeKind::Rollback };
     let mut change = Change::written(kind, &environment, response);
-    glance_at_queue(client, &environment, output).await;
     if !dry_run && wait.requested().is_none() {
         change.arrival = Some(TakeBack::of_version(client, &environment, change.version).await);
     }
     change.show_and_wait(client, &environment, wait, output).await
-}
-
-/// Gives up soon, because the answer to an urgent write waits for it.
-async fn glance_at_queue(client: &Client, at: &EnvironmentName, output: Output) {
-    let _ = timeout(glance_time(client), queue::note_if_paused(client, at, output)).await;
 }
 
 #[derive(Serialize)]

@@ -47,7 +47,7 @@ pub enum QueueCommand {
     /// Run the check that ramps require. A pass lets a baked ramp make its next step, and a failure stops its flag
     #[command(after_help = examples!("meridian queue check shop/live errors --run './errors.sh {flag} {share}' --follow"))]
     Check(check::Check),
-    /// Hold the changes that are queued now back until `meridian queue resume`. The end of an `--until` still happens
+    /// Hold the changes that are queued now back until `meridian queue resume`. Scheduled switch-offs and the end of an `--until` still happen
     #[command(after_help = examples!("meridian queue pause shop/live --reason INC-812"))]
     Pause {
         /// The environment
@@ -140,24 +140,6 @@ pub(crate) async fn run(client: &Client, command: QueueCommand, output: Output) 
                 format!("the queue of {} continues, with {}", it.name(), counted(it.queued_count, "change"))
             }))
         }
-    }
-}
-
-/// Follows a write that can end a rollout early, because that pauses the queue.
-pub(super) async fn note_if_paused(client: &Client, at: &EnvironmentName, output: Output) {
-    let Ok(mut details) = environments::details(client, Some(at), |_| true).await else { return };
-    let queue = details.take(|environment| &mut environment.queue);
-    let paused: Vec<_> =
-        queue.iter().filter(|it| it.item.paused).map(|it| it.item.message.as_str()).collect();
-    if !paused.is_empty() {
-        const MAX_NAMED: usize = 3;
-        let more = if paused.len() > MAX_NAMED { "; …" } else { "" };
-        output.note(&format!(
-            "the queue is paused with {} ({}{more}): `meridian queue list {at}` shows it, and `meridian queue \
-             resume {at}` lets it continue",
-            counted(paused.len(), "change"),
-            clean(&paused[..paused.len().min(MAX_NAMED)].join("; "))
-        ));
     }
 }
 

@@ -236,6 +236,11 @@ impl View for Overview {
             writeln!(to, "node {}: {}", node.id, clean(&node.problem))?;
         }
         self.outlook.iter().try_for_each(|outlook| outlook.write(now_ms, to))?;
+        write_first(
+            status.queue_notes.iter().map(|note| format!("QUEUE: {note}")).collect(),
+            "queue list",
+            to,
+        )?;
         let notes =
             status.denial_notes.iter().chain(&status.policy_notes).map(|note| format!("NOTE: {note}"));
         write_first(notes.collect(), "doctor", to)?;

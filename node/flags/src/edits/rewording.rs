@@ -12,7 +12,7 @@ use crate::json::text::Layout;
 use crate::objects::switch::Position;
 use crate::objects::{Id, Index, ObjectError, Type};
 use crate::rule_model::{Flag, Kind};
-use crate::rules::{self, Adjustment, Problem, Refused};
+use crate::rules::{self, Adjustment, Instruction, Problem, Refused};
 use crate::stops;
 
 #[derive(Clone, Debug)]
@@ -52,6 +52,12 @@ impl Rewording {
                 let adjustment: Adjustment = serde_json::from_slice(&edit.json).map_err(malformed)?;
                 let id = rules::find(documents[0], name)?;
                 let flag = adjustment.apply(documents[0], &id).map_err(|it| refusal(&id, it))?;
+                return Ok((id, change(Content::Rules(Box::new(flag)))));
+            }
+            EditKind::Instruction => {
+                let instruction: Instruction = serde_json::from_slice(&edit.json).map_err(malformed)?;
+                let id = rules::find(documents[0], name)?;
+                let flag = instruction.apply(documents[0], &id).map_err(|it| refusal(&id, it))?;
                 return Ok((id, change(Content::Rules(Box::new(flag)))));
             }
         };
@@ -134,7 +140,7 @@ fn overlay(blank: &Flag, given: &[u8]) -> serde_json::Result<Flag> {
     serde_json::from_value(flag.into())
 }
 
-fn refusal(id: &str, refused: Refused) -> ObjectError {
+pub(crate) fn refusal(id: &str, refused: Refused) -> ObjectError {
     let finding =
         |Problem { path, message }| Finding::error(rule::OBJECTS_RULES, message).at(format!("{id}#{path}"));
     ObjectError::Invalid(refused.problems.into_iter().map(finding).collect())

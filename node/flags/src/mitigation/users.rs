@@ -1,10 +1,9 @@
 //! Proves from two sets of rules that each user keeps their value or gets the safe one.
 
 use crate::formats::dialect;
-use crate::json::Node;
 use crate::json::text::canonical;
 use crate::objects::Index;
-use crate::rule_model::{Condition, Flag, Rule};
+use crate::rule_model::{Condition, Flag, Rule, Test};
 
 /// Finer than the shares of each format.
 const BUCKETS: u32 = 1_000_000;
@@ -12,8 +11,11 @@ const BUCKETS: u32 = 1_000_000;
 /// The time to read and to compare rules grows with the square of their parts.
 const MAX_PARTS: usize = 1_000;
 
+/// The comparison of rules with different variants takes cubic time.
+const MAX_RULES_WITH_VARIANTS: usize = 32;
+
 /// What the rules of a flag give to which users.
-pub(super) struct Choices {
+pub(crate) struct Choices {
     /// The last one takes all other users.
     branches: Vec<Branch>,
     /// A user gets true if any rule gives that. Otherwise the first rule whose conditions hold decides.
@@ -28,6 +30,8 @@ struct Branch {
     spans: Vec<Span>,
     /// Branches with one seed put a user into the same bucket.
     seed: String,
+    /// A user who lacks this attribute is in no bucket.
+    by: Option<String>,
     detail: String,
 }
 
@@ -39,7 +43,7 @@ struct Span {
 }
 
 impl Choices {
-    pub(super) fn of(index: &Index, flag: Flag) -> Option<Self> {
+    pub(crate) fn of(index: &Index, flag: Flag) -> Option<Self> {
         let grammar = dialect(index.format()).rules?;
         let text = index.text(index.get(&flag.id)?);
         let parts: usize = flag.rules.iter().map(|rule| 1 + rule.conditions.len() + rule.also.len()).sum();
@@ -49,12 +53,15 @@ impl Choices {
         }
         let for_others = Rule { share: 0.0, ..Rule::default() };
         let branches = flag.rules.iter().chain([&for_others]).map(|rule| {
-            let source = Node::of(if rule.source.is_empty() { "{}" } else { &rule.source });
-            let seed = (grammar.seed)(Node::of(&text), source).into_iter();
-            let seed =
-                format!("{:?}", seed.map(|part| part.map(|it| canonical(it.text()))).collect::<Vec<_>>());
+            let seed = grammar.buckets(&text, rule);
             let spans = spans(&flag, rule, &seed);
-            Branch { conditions: rule.conditions.clone(), spans, seed, detail: rule.detail.clone() }
+            Branch {
+                conditions: rule.conditions.clone(),
+                spans,
+                seed,
+                by: rule.by.clone(),
+                detail: rule.detail.clone(),
+            }
         });
         let branches = branches.collect();
         let falls_through = grammar.abilities.falls_through;
@@ -72,7 +79,8 @@ impl Choices {
         }
         if self.falls_through {
             return (safe == Some("true") || self.includes(new))
-                && (safe == Some("false") || new.includes(self));
+                && (safe == Some("false") || new.includes(self))
+                && self.keeps_variants(new);
         }
         let after: Vec<_> = new.reached(self).collect();
         self.reached(new).all(|old| {
@@ -81,13 +89,53 @@ impl Choices {
         })
     }
 
-    /// Whether each user who gets true from `other` also gets it here.
-    fn includes(&self, other: &Self) -> bool {
-        other.branches.iter().filter(|branch| !branch.gives_only(Some("false"))).all(|branch| {
-            self.branches.iter().any(|own| {
-                own.detail == branch.detail && branch.implies(own) && own.only_moves_to(Some("false"), branch)
+    pub(crate) fn give_only(&self, values: &[&str]) -> bool {
+        self.branches.iter().flat_map(|branch| &branch.spans).all(|span| values.contains(&&*span.value))
+    }
+
+    /// The number of conditions that ask about this segment or flag.
+    pub(crate) fn conditions_on(&self, id: &str) -> usize {
+        self.branches.iter().flat_map(|branch| branch.negations_of(id)).count()
+    }
+
+    /// Whether each user who leaves this segment keeps their value or gets `safe`, where the first matching rule decides.
+    pub(crate) fn follow_to(&self, id: &str, safe: &str) -> bool {
+        self.branches.iter().enumerate().all(|(position, branch)| {
+            let is_no_news = |span: &Span| span.value == safe || branch.gives_only(Some(&span.value));
+            branch.negations_of(id).all(|is_negated| {
+                if is_negated {
+                    branch.gives_only(Some(safe))
+                } else {
+                    self.branches[position + 1..].iter().flat_map(|later| &later.spans).all(is_no_news)
+                }
             })
         })
+    }
+
+    /// Whether each user who gets true from `other` also gets it here.
+    fn includes(&self, other: &Self) -> bool {
+        admitting(&other.branches).all(|branch| {
+            self.branches.iter().any(|own| own.detail == branch.detail && own.admits_users_of(&[branch]))
+        })
+    }
+
+    /// Whether each user who gets true from `new` has the same variant as here. It comes from the first rule that lets them in.
+    fn keeps_variants(&self, new: &Self) -> bool {
+        let all: Vec<_> = admitting(&self.branches).chain(admitting(&new.branches)).collect();
+        if all.iter().all(|branch| branch.has_variants_of(all[0])) {
+            return true;
+        }
+        let is_kept = |(position, is): (usize, &Branch)| {
+            let is_hidden =
+                |was: &Branch| new.branches[..position].iter().any(|it| it.admits_users_of(&[was, is]));
+            let last = self.branches.iter().position(|was| was.admits_users_of(&[is]));
+            is.gives_only(Some("false"))
+                || last.is_some_and(|last| {
+                    admitting(&self.branches[..=last]).all(|was| was.has_variants_of(is) || is_hidden(was))
+                })
+        };
+        self.branches.len().max(new.branches.len()) <= MAX_RULES_WITH_VARIANTS
+            && new.branches.iter().enumerate().all(is_kept)
     }
 
     /// The branches that no earlier one hides.
@@ -117,14 +165,39 @@ impl Branch {
         other.conditions.iter().all(|wide| self.conditions.iter().any(|narrow| implies(narrow, wide)))
     }
 
+    /// Whether it gives true to each user who gets that from the first of these branches, and meets the conditions of all.
+    fn admits_users_of(&self, others: &[&Self]) -> bool {
+        let met = || others.iter().flat_map(|other| &other.conditions);
+        self.conditions.iter().all(|wide| met().any(|narrow| implies(narrow, wide)))
+            && self.only_moves_to(Some("false"), others[0])
+    }
+
+    fn has_variants_of(&self, other: &Self) -> bool {
+        self.detail == other.detail && (self.detail.is_empty() || self.seed == other.seed)
+    }
+
+    /// For each condition that asks about this segment or flag, whether it is negated.
+    fn negations_of(&self, id: &str) -> impl Iterator<Item = bool> {
+        self.conditions.iter().filter_map(move |condition| match &condition.test {
+            Test::Segment { segment, negated } if segment == id => Some(*negated),
+            _ => None,
+        })
+    }
+
     fn only_moves_to(&self, safe: Option<&str>, new: &Self) -> bool {
+        let keeps_unit = self.by.is_none() || self.by == new.by;
         new.spans.iter().filter(|after| Some(&*after.value) != safe).all(|after| {
             let shares_users = |before: &&Span| {
                 self.seed != new.seed || before.start < after.end && after.start < before.end
             };
-            self.spans.iter().filter(shares_users).all(|before| before.value == after.value)
+            keeps_unit && self.spans.iter().filter(shares_users).all(|before| before.value == after.value)
         })
     }
+}
+
+/// The branches that give true to some users.
+fn admitting(branches: &[Branch]) -> impl Iterator<Item = &Branch> {
+    branches.iter().filter(|branch| !branch.gives_only(Some("false")))
 }
 
 fn spans(flag: &Flag, rule: &Rule, seed: &str) -> Vec<Span> {

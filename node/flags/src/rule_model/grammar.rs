@@ -35,6 +35,8 @@ pub(crate) struct Grammar {
     pub(crate) adopt: fn(Type, Node<'_>, Node<'_>, &[Option<usize>]) -> String,
     /// The members of an object that hold its rules, variants and default.
     pub(crate) rule_members: &'static [&'static str],
+    /// The further members that decide what an object gives.
+    pub(crate) deciding_members: &'static [&'static str],
     /// The members of an object and of its [`Rule::source`] that decide which users are in the rule's share.
     pub(crate) seed: for<'a> fn(Node<'a>, Node<'a>) -> Vec<Option<Node<'a>>>,
     /// What a condition may name: its kind and name. `None` for any other id.
@@ -49,6 +51,18 @@ pub(crate) struct Grammar {
     pub(crate) segment_needs_condition: bool,
     /// Whether a list of texts matches in any case, unless its condition says otherwise.
     pub(crate) ignores_case: bool,
+}
+
+impl Grammar {
+    /// A text that two rules share if their percentages put each user into the same bucket. `object` is the JSON of their flag.
+    pub(crate) fn buckets(&self, object: &str, rule: &Rule) -> String {
+        let source = if rule.source.is_empty() { "{}" } else { &rule.source };
+        let members = (self.seed)(Node::of(object), Node::of(source));
+        format!(
+            "{:?}",
+            members.into_iter().map(|member| member.map(|it| canonical(it.text()))).collect::<Vec<_>>()
+        )
+    }
 }
 
 pub(crate) type Renumbering<'a> = dyn Fn(&str) -> Id + 'a;

@@ -1,11 +1,12 @@
 //! The model of rules. Its JSON is what the console edits. Only reading fills the fields that are marked as derived.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap, HashSet};
 
 use serde::{Deserialize, Serialize};
 
 use super::weighted::Stock;
 use super::{Operator, WeightedVariant};
+use crate::json::text::canonical;
 use crate::objects::stop::ADDED_VARIANT;
 
 pub(crate) const ON: &str = "on";
@@ -242,6 +243,12 @@ impl Flag {
         self.variants.iter().find(|it| it.name == variant).map(|it| &*it.value)
     }
 
+    /// The JSON that users get whom no rule with a condition selects.
+    pub(crate) fn usual_value(&self) -> Option<&str> {
+        let for_everyone = self.rules.iter().find(|rule| rule.is_for_everyone() && rule.share == 100.0);
+        self.value(for_everyone.map(|rule| &rule.gives).or(self.otherwise.as_ref())?)
+    }
+
     /// Whether it has a custom rule or condition.
     pub fn is_custom(&self) -> bool {
         let is_custom = |condition: &Condition| matches!(condition.test, Test::Custom { .. });
@@ -334,6 +341,13 @@ impl Rule {
     /// Whether it has no conditions but guards.
     pub(crate) fn is_for_everyone(&self) -> bool {
         self.conditions.iter().all(|condition| condition.is_guard)
+    }
+
+    /// A text that rules with the same conditions share, whatever their guards. Queued changes store its digest.
+    pub(crate) fn users(&self) -> String {
+        let tests =
+            self.conditions.iter().filter(|it| !it.is_guard).map(|it| serde_json::json!(it.test).to_string());
+        tests.map(|test| canonical(&test)).collect::<BTreeSet<_>>().into_iter().collect()
     }
 
     pub(crate) fn variants(&self) -> &[WeightedVariant] {

@@ -56,6 +56,16 @@ pub enum Adjustment {
 }
 
 impl Adjustment {
+    /// The rule that it names.
+    pub(super) fn rule_number(&mut self) -> Option<&mut usize> {
+        match self {
+            Self::SetShare { number, .. } | Self::RemoveRule { number } => Some(number),
+            Self::AddRule { before, .. } => before.as_mut(),
+            Self::Allow { .. } | Self::Deny { .. } | Self::Value { .. } => None,
+            Self::RemoveAllowed { .. } | Self::RemoveDenied { .. } => None,
+        }
+    }
+
     /// The rules for [`write`](super::write).
     pub fn apply(self, index: &Index, id: &str) -> Result<Flag, Refused> {
         let grammar = grammar(index)?;
@@ -240,7 +250,7 @@ pub(super) fn only_remembers_users(rule: &Rule) -> bool {
     rule.share == 0.0 && rule.by.is_none() && !rule.conditions.is_empty() && rule.is_for_everyone()
 }
 
-fn position(flag: &Flag, number: usize) -> Result<usize, Refused> {
+pub(super) fn position(flag: &Flag, number: usize) -> Result<usize, Refused> {
     let count = flag.rules.len();
     number.checked_sub(1).filter(|position| *position < count).ok_or_else(|| {
         Refused::at(

@@ -32,21 +32,6 @@ const MAX_NAMED: usize = 20;
 /// A stop does not wait for the comparison of longer values, so only their beginnings show.
 const MAX_DISTINGUISHED_BYTES: usize = 64 << 10;
 
-/// The members that the model of rules stands for, in any format.
-const MODELLED: [&str; 11] = [
-    "state",
-    "enabled",
-    "targeting",
-    "variants",
-    "defaultVariant",
-    "defaultValue",
-    "rules",
-    "strategies",
-    "constraints",
-    SAFE_VALUE,
-    STOP_RECORD,
-];
-
 /// One phrase for each change. Empty if the object has no rules, or if the model does not show the change.
 pub(crate) fn difference(
     old: &Index,
@@ -65,6 +50,9 @@ pub(crate) fn difference(
             let labels = after.labels(&HashMap::new());
             let summary = after.words(&labels, values).summary().0;
             match (after.flag.value_type, values) {
+                _ if after.flag.state == State::Off && after.flag.facts.while_inactive.is_none() => {
+                    vec!["added as disabled, so users keep the default in the code".to_owned()]
+                }
                 (ValueType::Boolean, _) => vec![format!("added for {summary}")],
                 (_, Values::Shown) => vec![format!("added, {summary}")],
                 (_, Values::Hidden) => Vec::new(),
@@ -207,7 +195,10 @@ impl<'a> Side<'a> {
         let object = self.index.get(&self.flag.id).filter(|object| has_fields(object.of_type))?;
         let volatile = (self.index.structure().volatile)(object.of_type);
         let own = Node::of(self.index.source(object));
-        let is_other = |key: &str| !MODELLED.contains(&key) && !volatile.contains(&key);
+        // The model also has the variants that Unleash keeps beside the rules.
+        let modelled = [self.grammar.rule_members, &["variants", SAFE_VALUE, STOP_RECORD], volatile].concat();
+        let is_other =
+            |key: &str| !modelled.contains(&key) && object.of_type.switch().is_none_or(|it| it.member != key);
         Some(rewrite(own, |key, value| is_other(key).then(|| value.text().into()), &[]))
     }
 }

@@ -171,9 +171,7 @@ pub(super) fn variant_with(flag: &mut Flag, json: &str) -> String {
 
 /// `base`, or else the JSON object that most users get, with another value in one member. An object with one member needs no `field`.
 fn with_member(flag: &Flag, base: Option<&str>, field: Option<&str>, text: &str) -> Result<String, String> {
-    let for_everyone = flag.rules.iter().find(|rule| rule.is_for_everyone() && rule.share == 100.0);
-    let usual = for_everyone.map(|rule| &rule.gives).or(flag.otherwise.as_ref());
-    let object = Node::of(base.or_else(|| flag.value(usual?)).unwrap_or("{}"));
+    let object = Node::of(base.or_else(|| flag.usual_value()).unwrap_or("{}"));
     if object.kind() != Kind::Object {
         return Err("its values have no fields: leave out --field".to_owned());
     }

@@ -36,6 +36,8 @@ pub enum Subject {
     Rollouts,
     /// Rollouts that an operator or a restore has paused.
     Pauses,
+    /// Queued changes that are paused or overdue.
+    Queues,
     /// The regions that rollout policies name.
     Policies,
     /// Environments whose clients may hold kill switches that a restore has lost.
@@ -71,6 +73,7 @@ impl Subject {
             Self::Limits => ("limits", "limits-and-overload.md#how-to-choose"),
             Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
             Self::Pauses => ("pauses", "doctor.md#pauses"),
+            Self::Queues => ("queues", "doctor.md#queues"),
             Self::Policies => ("policies", "add-and-remove-a-region.md"),
             Self::Restore => ("restore", "restore-a-backup.md#5-reconcile"),
             Self::Denials => ("denials", "doctor.md#denials"),

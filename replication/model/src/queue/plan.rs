@@ -13,7 +13,7 @@ pub const WEEK_MS: u64 = 7 * DAY_MS;
 
 pub const DAY_MS: u64 = 24 * HOUR_MS;
 
-/// A step that is later than this waits for a person, and so does one that is due this soon after an emergency.
+/// A launch that is later than this waits for a person.
 pub const HOUR_MS: u64 = 60 * 60 * 1_000;
 
 /// An older pass says nothing about the present.
@@ -33,7 +33,7 @@ pub struct Plan {
 
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub enum Approval {
-    /// Approvals were off, or the change makes things safer. The leader judges it again at its release.
+    /// Approvals were off, or the change is harmless. The leader judges it again at its release.
     #[default]
     NotAsked,
     Wanted,
@@ -52,7 +52,8 @@ pub enum Start {
     At(u64),
     /// When the ramp has baked, and has passed its check if it has one.
     Baked,
-    /// Like `At`, for a step that only gives users the safe value. Once it is the next step, only a person can hold it back.
+    /// Like `At`, for the end of an `--until` and for a step that only moves users to the safe value. Once it is the next
+    /// step, only its removal holds it back.
     Closing(u64),
 }
 
@@ -151,11 +152,27 @@ impl Plan {
         matches!(self.start, Start::Closing(_))
     }
 
+    /// Whether it is the end of an `--until` that has begun.
+    pub fn is_end(&self) -> bool {
+        self.is_closing() && self.steps_done > 0
+    }
+
+    /// The time of the next step, if it has one.
+    pub fn time_ms(&self) -> Option<u64> {
+        self.start.time_ms()
+    }
+
     /// The time of the step of `--until`, while that is not the next one.
     pub fn until_ms(&self) -> Option<u64> {
-        match self.later.last()?.start {
-            Start::At(time_ms) | Start::Closing(time_ms) => Some(time_ms),
-            Start::Soon | Start::Baked => None,
+        self.later.last()?.start.time_ms()
+    }
+}
+
+impl Start {
+    pub fn time_ms(self) -> Option<u64> {
+        match self {
+            Self::At(time_ms) | Self::Closing(time_ms) => Some(time_ms),
+            Self::Soon | Self::Baked => None,
         }
     }
 }

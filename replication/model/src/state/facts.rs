@@ -113,7 +113,12 @@ impl State {
             }
             Some(RolloutState::Reverted | RolloutState::Aborted | RolloutState::Superseded) | None => {
                 self.keep_pins_of(at, version, changes);
-                if self.directory.has_plans() {
+                if self.directory.queues_instructions() {
+                    // The ramps that remain have lost no step. A rollout that replaces this one may carry their steps.
+                    if self.directory.running_rollout(at).is_none() {
+                        self.begin_baking(at, changes);
+                    }
+                } else if self.directory.has_plans() {
                     self.follow_ended_rollout(at, changes);
                 } else {
                     self.hold_queue(at, "", changes);
@@ -173,7 +178,9 @@ impl State {
             let outcome = Outcome::Refused(Refusal::QueueDropped(dropped.why));
             self.leave_queue(at, dropped.number, outcome, is_automatic, changes);
         }
-        if let Some(emergency) = emergency {
+        if let Some(emergency) = emergency
+            && !self.directory.queues_instructions()
+        {
             self.follow_emergency(at, emergency, changes);
         }
     }

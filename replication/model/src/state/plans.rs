@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_proto::formats::PENDING_STATE_VERSION;
+use meridian_proto::formats::{INSTRUCTIONS_STATE_VERSION, PENDING_STATE_VERSION};
 
 use super::fleet::By;
 use super::{Changes, Directory, State};
@@ -16,7 +16,7 @@ use crate::queue::QueuedChange;
 use crate::queue::plan::{Approval, DAY_MS, HOUR_MS, Pass, Plan, Start, WEEK_MS, Wait};
 use crate::row::RowKey;
 
-/// What makes timed steps wait for a person.
+/// What makes timed steps wait for a person below state version 10.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Emergency {
     Stop,
@@ -53,6 +53,12 @@ impl Directory {
 
     pub(super) fn has_plans(&self) -> bool {
         self.state_version() >= PENDING_STATE_VERSION
+    }
+
+    /// Whether queued changes outlast edits of their flags. The leader then drops those of a flag that is taken back, and the
+    /// log leaves the others alone.
+    pub fn queues_instructions(&self) -> bool {
+        self.state_version() >= INSTRUCTIONS_STATE_VERSION
     }
 
     /// Whether a ramp needs the ticks to advance.
@@ -104,7 +110,11 @@ impl State {
                 let is_new = is_on && !self.directory.needs_approvals(at);
                 self.edit_pinning(at, changes, |pinning| pinning.needs_approvals = is_on);
                 self.edit_plans(at, changes, |plan| {
-                    if is_new && plan.approval == Approval::NotAsked && plan.steps_done == 0 {
+                    if is_new
+                        && plan.approval == Approval::NotAsked
+                        && plan.steps_done == 0
+                        && !plan.is_closing()
+                    {
                         plan.approval = Approval::Wanted;
                     }
                 });
@@ -156,8 +166,9 @@ impl State {
             ramp.pass = None;
             ramp.baked_at = (!is_staged).then(|| ramp.bake_end(self.directory.ticks));
         }
+        let next = step.end.as_ref().unwrap_or(&next.change);
         for (object, digest) in change.objects.iter_mut().zip(&step.digests) {
-            (object.change, object.digest) = (next.change.clone(), *digest);
+            (object.change, object.digest) = (next.clone(), *digest);
         }
         self.put_queued(at, number, change, changes);
     }
@@ -172,7 +183,7 @@ impl State {
         });
     }
 
-    /// Ends the ramps whose step a rollout has carried, and pauses what has waited only for it.
+    /// Below state version 10, ends the ramps whose step a rollout has carried, and pauses what has waited only for it.
     pub(super) fn follow_ended_rollout(&mut self, at: &EnvironmentRef, changes: &mut Changes) {
         for (number, change) in self.entries(at) {
             if change.plan.ramp.as_ref().is_some_and(|ramp| ramp.baked_at.is_none()) {

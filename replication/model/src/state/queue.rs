@@ -1,5 +1,6 @@
 //! Stores queued changes. Their texts are hashed state.
 
+use std::slice::from_ref;
 use std::sync::Arc;
 
 use super::audit::joined;
@@ -33,6 +34,20 @@ impl Directory {
         self.queue
             .range((at.clone(), 0)..=(at.clone(), u64::MAX))
             .map(|((_, number), change)| (*number, change))
+    }
+
+    /// The changes with these ids, names or numbers, or all changes if there is no word.
+    /// Only its number names the end of an `--until`, so that no sale becomes endless by accident.
+    pub fn named_in_queue<'a>(
+        &'a self,
+        at: &EnvironmentRef,
+        words: &'a [String],
+    ) -> impl Iterator<Item = (u64, &'a Arc<QueuedChange>)> + use<'a> {
+        self.queue(at).filter(move |(number, change)| {
+            let is_named =
+                words.is_empty() || words.iter().any(|word| change.ids().any(|id| names(word, id)));
+            is_named && !change.plan.is_end() || self.has_plans() && words.contains(&number.to_string())
+        })
     }
 
     /// The environments that have queued or dropped changes.
@@ -69,8 +84,6 @@ impl State {
         Ok(())
     }
 
-    /// Drops the changes with these ids, names or numbers, or all changes if there is no name.
-    /// Only its number names a closing step, so that no sale becomes endless by accident.
     pub(super) fn remove_queued(
         &mut self,
         at: &EnvironmentRef,
@@ -79,20 +92,12 @@ impl State {
         by: &By,
         changes: &mut Changes,
     ) -> Result<(), Refusal> {
-        let has = |number: u64, change: &QueuedChange, word: &str| {
-            !change.plan.is_closing() && change.objects.iter().any(|object| names(word, &object.id))
-                || self.directory.has_plans() && word == number.to_string()
-        };
-        if let Some(word) = words
-            .iter()
-            .find(|word| !self.directory.queue(at).any(|(number, change)| has(number, change, word)))
+        if let Some(word) =
+            words.iter().find(|word| self.directory.named_in_queue(at, from_ref(word)).next().is_none())
         {
             return Err(Refusal::NotQueued { environment: at.to_string(), name: beginning_of(word) });
         }
-        let named = self.directory.queue(at).filter(|(number, change)| {
-            words.is_empty() && !change.plan.is_closing()
-                || words.iter().any(|word| has(*number, change, word))
-        });
+        let named = self.directory.named_in_queue(at, words);
         for number in named.map(|(number, _)| number).collect::<Vec<_>>() {
             let mut why = format!("{} removed it", by.actor);
             if self.directory.has_plans() && !reason.is_empty() {
@@ -260,7 +265,7 @@ impl State {
 
 /// The objects of a change, for the audit.
 pub(super) fn ids(change: &QueuedChange) -> String {
-    change.objects.iter().map(|object| &*object.id).collect::<Vec<_>>().join(", ")
+    change.ids().map(|id| &**id).collect::<Vec<_>>().join(", ")
 }
 
 fn audit_end(at: &EnvironmentRef, change: &QueuedChange, outcome: &Outcome, changes: &mut Changes) {

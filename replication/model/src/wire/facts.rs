@@ -20,7 +20,7 @@ use crate::mirror::{Mirror, MirrorChange, Pause, Source};
 use crate::pin::{Cause, Field, Pin, PinMode, Pinned, Pinning, StopValue, ValueHash};
 use crate::published::{Publication, Published, Since, Timeline};
 use crate::queue::plan::Clearance;
-use crate::queue::{QueuedChange, QueuedObject};
+use crate::queue::{Basis, QueuedChange, QueuedObject};
 
 /// The length of facts in a log entry.
 pub fn facts_bytes(facts: &Facts) -> usize {
@@ -57,6 +57,10 @@ pub(super) fn facts_to_proto(facts: &Facts) -> pb::Facts {
         step: facts.step.as_ref().map(|step| pb::facts::Step {
             steps_done: step.steps_done,
             digests: step.digests.iter().map(|digest| optional_bytes(digest.map(|it| it.0))).collect(),
+            end: step.end.as_ref().map(|end| pb::queued_change::Object {
+                change: Some(change_to_proto(end)),
+                ..Default::default()
+            }),
         }),
     }
 }
@@ -65,9 +69,10 @@ pub(super) fn facts_from_proto(facts: pb::Facts) -> Result<Facts, DecodeError> {
     let cleared = |pb::facts::Cleared { clearance, head }| {
         nth(&Clearance::ALL, clearance, "clearance").map(|clearance| Cleared { clearance, head })
     };
-    let step = |pb::facts::Step { steps_done, digests }| {
+    let step = |pb::facts::Step { steps_done, digests, end }| {
+        let end = end.map(|end| change_from_proto(end.change)).transpose()?;
         let digests = digests.iter().map(|digest| optional_array(digest, "digests").map(|it| it.map(Digest)));
-        digests.collect::<Result<_, _>>().map(|digests| TakenStep { steps_done, digests })
+        digests.collect::<Result<_, _>>().map(|digests| TakenStep { steps_done, digests, end })
     };
     Ok(Facts {
         origin: origin(facts.origin)?,
@@ -337,6 +342,11 @@ fn queued_to_proto(change: &QueuedChange) -> pb::QueuedChange {
         is_paused: change.is_paused,
         plan: plan_to_proto(&change.plan),
         halt: change.halt.clone().map(halt_to_proto),
+        basis: change.basis.as_ref().map(|basis| pb::queued_change::Basis {
+            version: basis.version,
+            uses: basis.uses.iter().map(ToString::to_string).collect(),
+            is_harmless: basis.is_harmless,
+        }),
     }
 }
 
@@ -359,6 +369,11 @@ fn queued_from_proto(change: pb::QueuedChange) -> Result<QueuedChange, DecodeErr
         time_ms: change.time_ms,
         plan: plan_from_proto(change.plan)?,
         halt: change.halt.map(halt_from_proto),
+        basis: change.basis.map(|pb::queued_change::Basis { version, uses, is_harmless }| Basis {
+            version,
+            uses: uses.into_iter().map(Into::into).collect(),
+            is_harmless,
+        }),
         is_paused: change.is_paused,
     })
 }

@@ -134,6 +134,7 @@ fn enqueue_as(principal: String) -> Mutation {
         is_paused: false,
         plan: Default::default(),
         halt: None,
+        basis: None,
     })))
 }
 

@@ -232,6 +232,7 @@ fn fill_flags(history: &mut History, at: &EnvironmentRef) {
         is_paused: false,
         plan: Plan { approval: Approval::Wanted, ..Plan::default() },
         halt: None,
+        basis: None,
     };
     change.objects = vec![object(MAX_QUEUED_CHANGE_BYTES - change.size_bytes())];
     history.amend(at, Amendment::Enqueue(Box::new(change)), None);

@@ -33,7 +33,7 @@ pub(crate) async fn carried(
 pub(crate) async fn preview_queued(
     caller: &Caller,
     at: &EnvironmentRef,
-    change: &QueuedChange,
+    entry: &(u64, Arc<QueuedChange>),
 ) -> Result<Receipt, Status> {
-    Ok(caller.shared.writes.preview_queued(&*caller.view()?, &caller.sender(), at, change).await?)
+    Ok(caller.shared.writes.preview_queued(&*caller.view()?, &caller.sender(), at, entry).await?)
 }

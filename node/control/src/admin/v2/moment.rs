@@ -2,18 +2,16 @@
 
 use std::sync::Arc;
 
-use meridian_flags::objects::{Index, ObjectError};
+use meridian_flags::objects::Index;
 use meridian_model::queue::QueuedChange;
-use meridian_model::queue::plan::{Approval, Start, Step};
-use meridian_model::state::Directory;
+use meridian_model::queue::plan::Approval;
 use meridian_model::{EnvironmentRef, Version};
 use meridian_proto::text::utc;
-use meridian_serve::objects::QuestionError;
 use tonic::Status;
 
 use crate::admin::caller::Caller;
 use crate::admin::objects::index;
-use crate::writes::{after_each, describe_queued};
+use crate::writes::describe_queued;
 
 pub(super) struct Moment {
     /// The version that it is, or that it builds on.
@@ -44,47 +42,12 @@ pub(super) async fn at(caller: &Caller, at: &EnvironmentRef, time_ms: u64) -> Re
         }
         return Ok(moment);
     }
-    let due = directory
-        .queue(at)
-        .map(|(number, change)| (number, change, steps_due(directory, change, now_ms, time_ms)));
-    let due: Vec<_> = due.filter(|(_, _, steps)| *steps > 0).collect();
+    let (index, due) = caller.writes().forecast(&view, &caller.sender(), at, time_ms).await?;
+    moment.index = index;
     moment.assumptions.push("nobody changes the flags until then, and each rollout takes no time".to_owned());
-    moment.assumptions.extend(due.iter().map(|(number, change, _)| assumption(*number, change)));
-    // A closing step shares its flag with a correction, so it is applied after all first steps.
-    let first: Vec<_> =
-        due.iter().map(|(_, change, _)| &***change).filter(|it| !it.plan.is_closing()).collect();
-    if !first.is_empty() {
-        moment.index = caller.writes().with_next_steps(&view, &caller.sender(), at, &first).await?;
-    }
-    let due: Vec<_> = due.into_iter().map(|(_, change, steps)| (change.clone(), steps)).collect();
-    let mut document = moment.index.clone();
-    let work = move || -> Result<_, ObjectError> {
-        for (change, steps) in due {
-            let ids: Vec<_> = change.objects.iter().map(|object| object.id.clone()).collect();
-            let closing = if change.plan.is_closing() { change.objects.first() } else { None };
-            let closing = closing.map(|it| Step { start: change.plan.start, change: it.change.clone() });
-            let later: Vec<_> =
-                closing.into_iter().chain(change.plan.later[..steps - 1].iter().cloned()).collect();
-            document = after_each(&document, &ids, &later)?.pop().unwrap_or(document);
-        }
-        Ok(document)
-    };
-    moment.index = caller.access().objects.work(work).await?.map_err(QuestionError::from)?;
+    let due = directory.queue(at).filter(|(number, _)| due.contains(number));
+    moment.assumptions.extend(due.map(|(number, change)| assumption(number, change)));
     Ok(moment)
-}
-
-/// How many steps of a change happen until `time_ms`, if nothing holds them back.
-fn steps_due(directory: &Directory, change: &QueuedChange, now_ms: u64, time_ms: u64) -> usize {
-    let plan = &change.plan;
-    let bake_s = plan.ramp.as_ref().map_or(0, |ramp| ramp.bake_s);
-    let left_s = plan.ramp.as_ref().and_then(|ramp| ramp.bake_left_s(directory.ticks())).unwrap_or(bake_s);
-    let starts = [plan.start].into_iter().chain(plan.later.iter().map(|step| step.start));
-    let times = starts.zip(0..).map(|(start, before)| match start {
-        Start::Soon => now_ms,
-        Start::At(time_ms) | Start::Closing(time_ms) => time_ms,
-        Start::Baked => now_ms + (left_s + before * bake_s) * 1_000,
-    });
-    times.take_while(|start_ms| *start_ms <= time_ms).count()
 }
 
 fn assumption(number: u64, change: &QueuedChange) -> String {

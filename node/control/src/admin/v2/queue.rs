@@ -1,10 +1,14 @@
 //! The entries of a queue in `meridian.admin.v2`: their timing, their description, and the amendments of their plans.
 
+use std::slice::from_ref;
 use std::sync::Arc;
 
+use meridian_api::released_texts::actor_name;
 use meridian_flags::description::{Values, describe};
-use meridian_flags::objects::{Id, Index, ObjectError};
-use meridian_flags::{rules, stop_values};
+use meridian_flags::harmless::can_stop;
+use meridian_flags::mitigation::is_group_of_users;
+use meridian_flags::objects::{Id, Index};
+use meridian_flags::rules;
 use meridian_model::command::PendingChange;
 use meridian_model::facts::Action;
 use meridian_model::pin::names;
@@ -15,7 +19,6 @@ use meridian_model::{EnvironmentRef, Refusal, Shown};
 use meridian_proto::{admin_v2 as pb, reason};
 use meridian_serve::grpc::lookup;
 use meridian_serve::grpc::status::because;
-use meridian_serve::objects::QuestionError;
 use tonic::{Code, Status};
 
 use super::objects::newest;
@@ -23,7 +26,7 @@ use super::wire;
 use crate::admin::caller::Caller;
 use crate::admin::objects::index;
 use crate::status;
-use crate::writes::{Timing, after_each, describe_queued};
+use crate::writes::{Timing, describe_queued};
 
 /// A refusal names no more flags.
 const MAX_NAMED: usize = 20;
@@ -92,11 +95,9 @@ pub(crate) fn entry(directory: &Directory, number: u64, change: &QueuedChange) -
         message.approved_by.clone_from(by);
     }
     message.steps_done = plan.steps_done;
-    let step = |start| {
+    let step = |start: Start| {
         let mut step = pb::QueuedStep::default();
-        if let Start::At(time_ms) | Start::Closing(time_ms) = start {
-            step.not_before_ms = time_ms;
-        }
+        step.not_before_ms = start.time_ms().unwrap_or(0);
         step
     };
     message.steps = [plan.start].into_iter().chain(plan.later.iter().map(|it| it.start)).map(step).collect();
@@ -123,21 +124,20 @@ pub(super) async fn describe_steps(
 ) -> Result<(), Status> {
     let view = caller.view()?;
     let change = find(&view.directory, at, entry.number)?.clone();
-    let old = index(caller, &*newest(caller, at)?.ok_or_else(|| status::nothing_published(at))?).await?;
-    let next = caller.writes().with_next_steps(&view, &caller.sender(), at, &[&change]).await?;
-    let work = move || -> Result<Vec<Vec<_>>, ObjectError> {
-        let ids: Vec<_> = change.objects.iter().map(|object| object.id.clone()).collect();
-        let later = after_each(&next, &ids, &change.plan.later)?;
-        let documents: Vec<_> = [old, next].into_iter().chain(later).collect();
+    let documents = caller
+        .writes()
+        .documents_of_steps(&view, &caller.sender(), at, &(entry.number, change.clone()))
+        .await?;
+    let work = move || -> Vec<Vec<_>> {
         let steps = [None].into_iter().chain(change.plan.later.iter().map(Some));
         let described = documents.windows(2).zip(steps).map(|(pair, later)| {
             let objects = change.objects.iter();
             let changes = objects.map(|it| (&it.id, later.map_or(&it.change, |step| &step.change)));
             changes.map(|(id, change)| consequence(&pair[0], &pair[1], id, change)).collect()
         });
-        Ok(described.collect())
+        described.collect()
     };
-    let described = caller.access().objects.work(work).await?.map_err(QuestionError::from)?;
+    let described = caller.access().objects.work(work).await?;
     entry.steps.iter_mut().zip(described).for_each(|(step, consequences)| step.consequences = consequences);
     Ok(())
 }
@@ -163,13 +163,19 @@ fn consequence(old: &Index, new: &Index, id: &Id, change: &ObjectChange) -> pb::
     message
 }
 
+/// A person can have several tokens, so the name counts too.
+pub(crate) fn is_own(caller: &Caller, change: &QueuedChange) -> bool {
+    change.principal == caller.operator.token().principal()
+        || actor_name(&change.by) == actor_name(&caller.operator.to_string())
+}
+
 pub(super) fn approve(caller: &Caller, at: &EnvironmentRef, number: u64) -> Result<PendingChange, Status> {
     let principal = caller.operator.token().principal();
     if !caller.is_approver(at) {
         Err(Status::permission_denied(format!(
             "this takes an admin of {at}, or a publisher whose token has --approver"
         )))
-    } else if find(&caller.view()?.directory, at, number)?.principal == principal {
+    } else if is_own(caller, find(&caller.view()?.directory, at, number)?) {
         let text = format!("change {number} is your own: ask a colleague to approve it");
         Err(because(Code::FailedPrecondition, reason::APPROVAL_NEEDED, text))
     } else {
@@ -184,25 +190,20 @@ pub(super) fn removal(
     words: Vec<String>,
 ) -> Result<Vec<String>, Status> {
     let directory = &caller.view()?.directory;
-    let is_named =
-        |change: &QueuedChange, word: &str| change.objects.iter().any(|object| names(word, &object.id));
-    let has_other =
-        |word: &str| directory.queue(at).any(|(_, other)| !other.plan.is_closing() && is_named(other, word));
-    for (number, change) in directory.queue(at).filter(|(_, change)| change.plan.is_closing()) {
-        let what = format!("change {number} is the end of an --until");
-        if words.iter().any(|word| is_named(change, word) && !has_other(word)) {
-            let text = format!("{what}: to leave the flag on, run `meridian queue remove {at} {number}`");
-            return Err(Status::invalid_argument(text));
-        } else if words.contains(&number.to_string())
-            && directory.needs_approvals(at)
-            && !caller.is_approver(at)
+    for word in words.iter().filter(|word| directory.named_in_queue(at, from_ref(word)).next().is_none()) {
+        if let Some((number, _)) =
+            directory.queue(at).find(|(_, change)| change.ids().any(|id| names(word, id)))
         {
-            return Err(because(
-                Code::FailedPrecondition,
-                reason::APPROVAL_NEEDED,
-                format!("{what}: ask an approver to remove it"),
-            ));
+            return Err(Status::invalid_argument(format!(
+                "change {number} is the end of an --until: to leave the flag as it is, run `meridian queue remove {at} {number}`"
+            )));
         }
+    }
+    let closing = directory.named_in_queue(at, &words).find(|(_, change)| change.plan.is_closing());
+    if let Some((number, _)) = closing.filter(|_| directory.needs_approvals(at) && !caller.is_approver(at)) {
+        let text =
+            format!("users would keep what change {number} takes from them: ask an approver to remove it");
+        return Err(because(Code::FailedPrecondition, reason::APPROVAL_NEEDED, text));
     }
     Ok(words)
 }
@@ -221,7 +222,8 @@ pub(super) async fn set_approvals(
     {
         let index = index(caller, &release).await?;
         let find = move || {
-            let unknown = index.objects().iter().filter(|object| stop_values::needs_value(&index, object));
+            let flags = index.objects().iter().filter(|it| it.enabled.is_some() && !is_group_of_users(it));
+            let unknown = flags.filter(|flag| !can_stop(&index, &flag.id));
             unknown.map(|object| Shown(&object.id).to_string()).collect::<Vec<_>>()
         };
         let mut unknown = caller.access().objects.work(find).await?;
@@ -231,7 +233,7 @@ pub(super) async fn set_approvals(
         }
         if !unknown.is_empty() {
             let text = format!(
-                "with approvals on, only an admin could stop these flags, because they have no known safe value: {}. Give each \
+                "with approvals on, stopping these flags would take a second person, because they have no known safe value: {}. Give each \
                  one with `meridian flag value {at} FLAG --safe-value VALUE` or as meridianSafeValue in its file, or add --accept-unknown-values",
                 unknown.join(", ")
             );

@@ -211,6 +211,10 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         },
         when_busy: match pb::WhenBusy::try_from(given.when_busy) {
             _ if given.timing.is_some() => WhenBusy::Queue,
+            // The queue stores no schema.
+            Ok(pb::WhenBusy::Unspecified) if given.yields_to_rollout && given.schemas.is_empty() => {
+                WhenBusy::Yield
+            }
             Ok(pb::WhenBusy::Unspecified) => WhenBusy::Refuse,
             Ok(pb::WhenBusy::Replace) => WhenBusy::Replace,
             Ok(pb::WhenBusy::Queue) => WhenBusy::Queue,
@@ -234,7 +238,6 @@ fn options(given: pb::Options) -> Result<Options, Status> {
         describes: given.with_descriptions,
         allow_new_environment: given.allow_new_environment,
         is_automatic: given.automatic,
-        is_approved: false,
         schemas: given.schemas.into_iter().map(|it| SchemaChange { id: it.flag, text: it.text }).collect(),
         timing: given.timing.filter(|it| *it != pb::Timing::default()).map(queue::timing).transpose()?,
     })

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use meridian_flags::findings::rule;
 use meridian_flags::formats;
-use meridian_flags::mitigation::is_safe_when_off;
+use meridian_flags::harmless::is_safe_when_off;
 use meridian_flags::objects::{Connection, Index, Object};
 use meridian_flags::pins::is_switched_here;
 use meridian_flags::stops::{abandonment, is_inverted, is_running_experiment};
@@ -253,8 +253,8 @@ async fn propose_switches(attempt: &Attempt<'_>, changes: Vec<NamedChange>) -> R
         return Ok(Proposal::nothing(attempt.directory, &attempt.write.at));
     }
     let is_off = changes.iter().all(|named| named.change.switch() != Some(true));
-    propose_everywhere(attempt, changes, if is_off { "off at the source" } else { "switched at the source" })
-        .await
+    let reason = if is_off { "off at the source" } else { "switched at the source" };
+    Ok(Proposal { follows_switch_off: is_off, ..propose_everywhere(attempt, changes, reason).await? })
 }
 
 /// A stop hides the source's switch, so the switch goes into the stop while the document waits.

@@ -1,21 +1,18 @@
 //! Finds the changes of objects that meet a colleague's change, or one that is still rolling out.
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
 
 use meridian_flags::edits::Change;
 use meridian_flags::objects::{Id, Index};
 use meridian_flags::pins::{Forms, stop_of};
 use meridian_flags::stops::differs_only_in_switch;
-use meridian_model::facts::{ChangedId, ObjectEdit};
+use meridian_model::Version;
 use meridian_model::pin::Numbered;
 use meridian_model::queue::is_deletion;
-use meridian_model::state::Directory;
-use meridian_model::{EnvironmentRef, Release, Shown, Version};
-use meridian_proto::text::utc;
 use serde_json::Value;
 
 use crate::writes::proposal::Attempt;
+use crate::writes::since::{Since, not_kept};
 use crate::writes::{Conflict, WriteError};
 
 /// The compare-and-set of a change of objects: each object must be as in one version.
@@ -36,9 +33,6 @@ enum Switches {
     /// A ramp must not raise a share below a stop, because the resume would serve that.
     AllCount,
 }
-
-/// The releases after a version, oldest first.
-pub(super) struct Since(Vec<Arc<Release>>);
 
 impl Expected {
     pub(super) async fn of(attempt: &Attempt<'_>, version: Version) -> Result<Self, WriteError> {
@@ -90,52 +84,6 @@ impl Expected {
         then.authored.differs(&newest.authored, id)
             && !(ignores_switch && differs_only_in_switch(&then.authored, &newest.authored, id))
     }
-}
-
-impl Since {
-    pub(super) fn new(directory: &Directory, at: &EnvironmentRef, version: Version) -> Self {
-        Self(directory.releases(at, version.saturating_add(1)..Version::MAX).cloned().collect())
-    }
-
-    /// Whether this author may have edited an object after a version. A switch is no edit, because it conflicts with nothing.
-    pub(super) fn has_change_by(&self, author: &str, id: &str, version: Version) -> bool {
-        let mut own = self.0.iter().filter(|release| release.version > version && release.author == author);
-        own.any(|release| {
-            let changed = release.provenance.changed.as_ref().filter(|changed| changed.is_complete());
-            let is_edit =
-                |it: &ChangedId| *it.id == *id && !matches!(it.edit, ObjectEdit::On | ObjectEdit::Off);
-            changed.is_none_or(|changed| changed.first.iter().any(is_edit))
-        })
-    }
-
-    /// Continues a sentence that begins with the object. `version` is the one that these releases follow, or a later one.
-    pub(super) fn changed(&self, id: &str, version: Version) -> String {
-        let later = &self.0[self.0.partition_point(|release| release.version <= version)..];
-        format!("changed after version {version}{}", culprit(id, later).unwrap_or_default())
-    }
-}
-
-/// Continues a sentence that begins with an object.
-pub(super) fn not_kept(version: Version) -> String {
-    format!("cannot be compared with version {version}, which is not in the history")
-}
-
-/// Who changed an object last, when and why. Absent if the releases do not tell.
-fn culprit(id: &str, later: &[Arc<Release>]) -> Option<String> {
-    let has = |release: &Release| {
-        let changed = release.provenance.changed.as_ref()?;
-        let is_named = changed.first.iter().any(|changed| *changed.id == *id);
-        (is_named || changed.is_complete()).then_some(is_named)
-    };
-    let mut suspects = later.iter().rev().filter(|release| has(release) != Some(false));
-    let release = suspects.next().filter(|newest| has(newest).is_some() || suspects.next().is_none())?;
-    let (message, reason) = (&release.message, &release.provenance.reason);
-    let is_repeated =
-        message.strip_suffix(&**reason).is_some_and(|rest| rest.is_empty() || rest.ends_with(": "));
-    let why =
-        [message, reason].into_iter().take(if is_repeated { 1 } else { 2 }).filter(|text| !text.is_empty());
-    let why: String = why.map(|text| format!(": {}", Shown(text))).collect();
-    Some(format!(", in version {} by {} at {}{why}", release.version, release.author, utc(release.time_ms)))
 }
 
 /// Whether a change may carry text of the document that is being rolled out into all regions.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
 
-use meridian_flags::edits::{Change, Rewording};
+use meridian_flags::edits::Change;
 use meridian_flags::formats::change::Accepted;
 use meridian_flags::formats::{self, Options};
 use meridian_flags::objects::{Id, Index, ObjectError};
@@ -17,15 +17,17 @@ use meridian_model::{EnvironmentRef, Format, Release, Version};
 
 use super::conflicts::{Expected, is_untested};
 use super::counterparts::in_each_version;
-use super::merges::{OnNewest, on_newest};
 use super::needed_values;
 use super::resumes::Resumes;
 use super::stops::StopRules;
 use crate::restored;
 use crate::writes::draft::{Derived, Draft, Edited};
 use crate::writes::faults::refuse_unreadable_values;
+use crate::writes::merges::{OnNewest, on_newest};
 use crate::writes::proposal::Attempt;
 use crate::writes::request::old_versions;
+use crate::writes::resolve::resolve_one;
+use crate::writes::steps::Due;
 use crate::writes::targets::Keys;
 use crate::writes::validation::id_lists;
 use crate::writes::{Conflict, Mode, NamedChange, WriteError};
@@ -91,12 +93,18 @@ pub(super) async fn derive(
     let newest = newest_index(attempt, format, bases).await?;
     let settled = attempt.documents.base_index(bases.settled).await?;
     must_have_objects(&attempt.write.at, changes, &newest, settled.as_deref())?;
-    let OnNewest { changes, read, warnings } = on_newest(attempt, changes, bases.newest).await?;
+    let (OnNewest { changes, read, warnings }, on_settled) = match bases.newest {
+        Some(release) if !attempt.queued.is_empty() => {
+            let due = Box::pin(Due::of(attempt, release, bases.settled.map(Arc::as_ref))).await?;
+            (OnNewest { changes: due.on_newest, read: None, warnings: Vec::new() }, due.on_settled)
+        }
+        newest => (on_newest(attempt, changes, newest).await?, None),
+    };
     let changes =
         in_each_version(attempt, &changes, settled.into_iter().chain([newest.clone()]).collect()).await?;
     let call = Arc::new(());
     let derivation = Derivation::load(attempt, &changes, bases, newest, read, Arc::downgrade(&call)).await?;
-    match attempt.documents.run(move || derivation.run(changes)).await {
+    match attempt.documents.run(move || derivation.run(changes, on_settled)).await {
         Ok(mut derived) => {
             derived.draft.warnings.extend(warnings);
             Ok(derived)
@@ -209,10 +217,17 @@ impl Derivation {
         })
     }
 
-    /// This blocks.
-    fn run(self, named: Vec<NamedChange>) -> Result<Derived, WriteError> {
+    /// `on_settled` is as in [`Due`]. This blocks.
+    fn run(
+        self,
+        named: Vec<NamedChange>,
+        on_settled: Option<Vec<NamedChange>>,
+    ) -> Result<Derived, WriteError> {
         let asked: Vec<_> = named.iter().map(|named| named.change.clone()).collect();
-        let changes = self.resolve(named, &asked)?;
+        let mut changes = self.resolve(named, &self.newest)?;
+        let served: Vec<_> = self.settled.iter().chain([&self.newest]).map(|it| &*it.forms.served).collect();
+        let has_doubtful_stop =
+            self.rules.choose_values(&mut changes, &asked, &served, self.lost.as_deref(), &self.pins)?;
         let ending = changes.iter().zip(&asked).filter(|(_, asked)| {
             asked.intent() == Intent::Resume || asked.intent() == Intent::Delete && self.deletion_ends_stop
         });
@@ -220,15 +235,20 @@ impl Derivation {
         if let Some(expected) = &self.expected {
             expected.must_hold(&changes, &self.newest.forms, &self.pins, &ending)?;
         }
-        self.refuse_untested(&changes, &asked)?;
-
         let settled = self.settled.as_ref();
+        let on_settled = on_settled.zip(settled).map(|(named, it)| self.resolve(named, it)).transpose()?;
+        if on_settled.is_none() {
+            self.refuse_untested(&changes, &asked)?;
+        }
+
         let waiting = settled.map_or_else(Vec::new, |it| self.resumes.waiting(&it.forms, &self.newest.forms));
         // The running rollout has ended some stops in its own document.
         let ends_in_newest = |pin: &Pin| ending.contains(&pin.id) || pin.ends_with.is_some();
         let ends_in_settled = |pin: &Pin| ending.contains(&pin.id) && !waiting.contains(&pin.id);
         let new_newest = self.edit(&self.newest, &changes, &ends_in_newest)?;
-        let new_settled = settled.map(|it| self.edit(it, &changes, &ends_in_settled)).transpose()?;
+        let new_settled = settled
+            .map(|it| self.edit(it, on_settled.as_ref().unwrap_or(&changes), &ends_in_settled))
+            .transpose()?;
         let publications = publications(
             &self.pins,
             (self.newest.version, &new_newest),
@@ -241,18 +261,24 @@ impl Derivation {
         self.keys.review(&mut draft);
         self.rules.must_take_effect(&draft, &changes, &asked)?;
         let uncorrected = self.resumes.uncorrected(&draft.newest.new);
-        Ok(Derived { draft, ids, changes: asked, ending, waiting, uncorrected, publications })
+        Ok(Derived {
+            draft,
+            ids,
+            changes: asked,
+            ending,
+            waiting,
+            uncorrected,
+            publications,
+            has_doubtful_stop,
+        })
     }
 
-    /// Gives each change its id, and each stop its value.
-    fn resolve(
-        &self,
-        named: Vec<NamedChange>,
-        asked: &[ObjectChange],
-    ) -> Result<Vec<(Id, Change)>, WriteError> {
+    /// Gives each change its id. A daily edit is made on the rules of `source`.
+    fn resolve(&self, named: Vec<NamedChange>, source: &Source) -> Result<Vec<(Id, Change)>, WriteError> {
         // An object that was deleted meanwhile is a conflict, and not unknown.
         let expected = self.expected.iter().flat_map(|expected| &expected.then);
-        let versions = [&self.newest].into_iter().chain(&self.settled).map(|it| &it.forms).chain(expected);
+        let versions =
+            [source, &self.newest].into_iter().chain(&self.settled).map(|it| &it.forms).chain(expected);
         let known = versions.clone().map(|it| &it.authored).chain(versions.map(|it| &it.served));
         let known: Vec<&Index> = known.chain(&self.read).chain(&self.lost).map(Arc::as_ref).collect();
         let changes = named.into_iter().map(|named| {
@@ -269,10 +295,7 @@ impl Derivation {
                 (resolved, _) => Ok(resolved?),
             }
         });
-        let mut changes = changes.collect::<Result<Vec<_>, _>>()?;
-        let served: Vec<_> = self.settled.iter().chain([&self.newest]).map(|it| &*it.forms.served).collect();
-        self.rules.choose_values(&mut changes, asked, &served, self.lost.as_deref(), &self.pins)?;
-        Ok(changes)
+        changes.collect()
     }
 
     fn refuse_untested(&self, changes: &[(Id, Change)], asked: &[ObjectChange]) -> Result<(), Conflict> {
@@ -351,32 +374,4 @@ fn publications(
         Some(Publication { flag: flag_hash(id), settled, newest: published(newest, id)? })
     };
     ids.into_iter().filter_map(publication).collect()
-}
-
-/// The newest of the `known` documents is the first. `old` has the versions that objects are taken from.
-pub(crate) fn resolve(
-    changes: Vec<NamedChange>,
-    known: &[&Index],
-    old: &BTreeMap<Version, Arc<Index>>,
-) -> Result<Vec<(Id, Change)>, ObjectError> {
-    changes.into_iter().map(|named| resolve_one(named, known, old)).collect()
-}
-
-fn resolve_one(
-    NamedChange { name, change }: NamedChange,
-    known: &[&Index],
-    old: &BTreeMap<Version, Arc<Index>>,
-) -> Result<(Id, Change), ObjectError> {
-    let change = match change {
-        ObjectChange::Put(json) => Change::Put(json),
-        ObjectChange::Merge(json) => Change::Merge(json),
-        ObjectChange::Switch(on) => Change::Switch(on),
-        ObjectChange::Stop(_) => Change::Stop,
-        // The pins tell what it does.
-        ObjectChange::Resume => Change::Resume(Resumption::NONE),
-        ObjectChange::Edit(edit) => return Rewording::resolve(&name, edit, known),
-        ObjectChange::Delete => Change::Delete,
-        ObjectChange::AsInVersion(version) => Change::AsIn(old[&version].clone()),
-    };
-    Ok((change.resolve(&name, known)?, change))
 }

@@ -52,7 +52,7 @@ pub(super) async fn ways_forward(
         } else {
             tokio::time::timeout_at(deadline, Box::pin(undo(attempt, id))).await.ok().flatten()
         };
-        let ways = if may_name_any_value(attempt) && (!needs_approval(attempt) || is_admin(attempt)) {
+        let ways = if may_name_any_value(attempt) {
             stops(attempt, id, *doubt, newest, earlier).into_iter().chain(undo).collect()
         } else {
             ways_without_value(attempt, id, *doubt, undo, earlier)
@@ -75,10 +75,14 @@ fn stops(
     newest: &Index,
     earlier: Option<Earlier>,
 ) -> Vec<String> {
-    // With a reason, an admin needs no second person.
-    let reason = if needs_approval(attempt) { " --reason TEXT" } else { "" };
+    let (option, when) = match (needs_approval(attempt), is_admin(attempt)) {
+        (false, _) => ("", ""),
+        // With a reason, an admin needs no second person.
+        (true, true) => (" --reason TEXT", ""),
+        (true, false) => (" --queue", ", once a colleague approves it"),
+    };
     let way = |word: Option<&str>, effect: &str| {
-        format!("{}{reason}` {effect}", stop_command(&attempt.write.at, id, word).trim_end_matches('`'))
+        format!("{}{option}` {effect}{when}", stop_command(&attempt.write.at, id, word).trim_end_matches('`'))
     };
     match doubt {
         Doubt::Inverted => vec![
@@ -128,7 +132,7 @@ fn is_admin(attempt: &Attempt<'_>) -> bool {
     matches!(&attempt.sender.author, Author::Operator(it) if it.token().may_in(Role::Admin, &attempt.write.at))
 }
 
-/// For a token that cannot name a value, because it may not skip the stages or needs a second person.
+/// For a token that cannot name a value, because it may not skip the stages.
 fn ways_without_value(
     attempt: &Attempt<'_>,
     id: &Id,
@@ -138,12 +142,10 @@ fn ways_without_value(
 ) -> Vec<String> {
     let at = &attempt.write.at;
     let id = as_argument(id);
-    let (queue, how, who) = match attempt.directory.running_rollout(at) {
-        _ if needs_approval(attempt) => {
-            (" --queue", "once a colleague approves it", "an admin with --reason")
-        }
-        Some(_) => (" --queue", "stage by stage", "a token that may skip the stages"),
-        None => ("", "stage by stage", "a token that may skip the stages"),
+    let (queue, how) = match attempt.directory.running_rollout(at) {
+        _ if needs_approval(attempt) => (" --queue", "once a colleague approves it"),
+        Some(_) => (" --queue", "stage by stage"),
+        None => ("", "stage by stage"),
     };
     let back = undo.or_else(|| {
         let Earlier { changed_in, version, .. } = earlier?;
@@ -153,7 +155,7 @@ fn ways_without_value(
     });
     let (command, state) = if doubt == Doubt::NotBoolean { ("disable", "off") } else { ("enable", "on") };
     let switch = format!(
-        "`meridian flag {command} {at} {id}{queue}` turns it {state} {how}; only {who} can name a value"
+        "`meridian flag {command} {at} {id}{queue}` turns it {state} {how}; only a token that may skip the stages can name a value"
     );
     back.into_iter().chain([switch]).collect()
 }

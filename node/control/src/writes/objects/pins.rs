@@ -1,10 +1,10 @@
-//! The facts of a change of objects: the pins that it makes and undoes, and the queued changes that it overtakes.
+//! The facts of a change of objects: the pins that it makes and undoes, and the queued changes that it releases.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use meridian_flags::description::{Values, describe};
-use meridian_flags::objects::{Index, edit_between};
+use meridian_flags::objects::{Index, ObjectValue, edit_between};
 use meridian_flags::pins::{Named, NewPins, ObjectsWrite, Step, Write, judge};
 use meridian_model::Mutation;
 use meridian_model::facts::{ChangedId, ChangedIds, Facts, Origin, TakenStep};
@@ -13,10 +13,10 @@ use meridian_replication::platform::offload;
 
 use super::stops::{describe_stops, must_be_pinned};
 use super::{counterparts, resumes};
-use crate::writes::draft::Derived;
-use crate::writes::draft::Draft;
+use crate::writes::draft::{Derived, Draft};
 use crate::writes::pins::{MetPins, PinCheck};
 use crate::writes::proposal::{Attempt, Proposal};
+use crate::writes::steps::end_of;
 use crate::writes::{Receipt, WriteError, queue};
 
 pub(super) async fn with_facts(
@@ -52,11 +52,16 @@ async fn object_facts(
     if let [(_, change)] = attempt.queued
         && !change.plan.later.is_empty()
     {
-        let digests = queue::overtaken::value_digests(draft.newest.new.clone(), ids.clone()).await?;
-        facts.step = Some(TakenStep { steps_done: change.plan.steps_done, digests });
-    }
-    if origin == Origin::Objects {
-        facts.drops = queue::overtake(attempt, derived, receipt);
+        let (change, [old, new]) = (change.clone(), draft.newest.forms());
+        let step = move || {
+            let digests = change.ids().map(|id| ObjectValue::of(&new.served, id).digest()).collect();
+            Ok(TakenStep {
+                steps_done: change.plan.steps_done,
+                digests,
+                end: end_of(&change, &old.authored)?,
+            })
+        };
+        facts.step = Some(attempt.documents.run(step).await?);
     }
 
     let own = pins.maker(origin);

@@ -94,6 +94,7 @@ async fn committed(
             waiting: Vec::new(),
             uncorrected: Vec::new(),
             publications: Vec::new(),
+            has_doubtful_stop: false,
         })
     };
     documents.run(compare).await.map(Some)

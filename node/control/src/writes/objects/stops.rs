@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use meridian_flags::edits::Change;
 use meridian_flags::findings::{Finding, rule};
+use meridian_flags::harmless::can_stop;
 use meridian_flags::objects::{Connection, Id, Index, SafeValue};
 use meridian_flags::pins::stop_of;
 use meridian_flags::stop_values::{Choice, Doubt, choose, doubt};
@@ -17,13 +18,10 @@ use meridian_model::{EnvironmentRef, Shown};
 
 use crate::writes::draft::Derived;
 use crate::writes::draft::{Draft, Edited};
-use crate::writes::objection::WayToApproval;
 use crate::writes::proposal::Attempt;
 use crate::writes::route::{Stages, route};
 use crate::writes::wording::as_argument;
-use crate::writes::{
-    Author, Conflict, Kind, NamedChange, Objection, Options, Receipt, Route, WriteError, approvals,
-};
+use crate::writes::{Author, Conflict, Kind, NamedChange, Options, Receipt, Route, WriteError, approvals};
 
 /// Further flags get no warning of their own, so that the receipt stays small.
 pub(super) const MAX_WARNINGS: usize = 100;
@@ -57,6 +55,7 @@ impl StopRules {
     }
 
     /// Gives each stop its value. `served` has the settled document first. `lost` has the flags that a restore has lost.
+    /// Returns whether a stop needs a second person, because it could give users something new.
     pub(super) fn choose_values(
         &self,
         changes: &mut [(Id, Change)],
@@ -64,11 +63,11 @@ impl StopRules {
         served: &[&Index],
         lost: Option<&Index>,
         pins: &[Numbered],
-    ) -> Result<(), WriteError> {
+    ) -> Result<bool, WriteError> {
         if self.is_mirror {
-            return Ok(());
+            return Ok(false);
         }
-        let (mut doubts, mut others) = (Vec::new(), Vec::new());
+        let (mut doubts, mut others, mut is_doubtful) = (Vec::new(), Vec::new(), false);
         for ((id, change), asked) in changes.iter_mut().zip(asked) {
             let ObjectChange::Stop(named) = asked else { continue };
             let is_lost = served.iter().all(|document| document.get(id).is_none());
@@ -77,15 +76,14 @@ impl StopRules {
             let named =
                 if self.is_automatic && stop_of(pins, id).is_some() { None } else { named.as_deref() };
             let stop = match choose(id, named, documents, pins)? {
-                Choice::Known(stop) => stop,
-                Choice::Named(_) if self.needs_approval => {
-                    return Err(Objection::NeedsApproval {
-                        at: self.at.clone(),
-                        way: WayToApproval::KnownValue,
-                    }
-                    .into());
+                Choice::Known(stop) => {
+                    let mut own = documents.iter().filter(|document| document.get(id).is_some());
+                    is_doubtful |=
+                        self.needs_approval && stop_of(pins, id).is_none() && !own.all(|it| can_stop(it, id));
+                    stop
                 }
                 Choice::Named(stop) => {
+                    is_doubtful |= self.needs_approval;
                     if let Some(Author::Operator(operator)) = &self.limited {
                         let what = format!(
                             "`meridian flag stop {} {}` gives the safe value, or lists what this token can do. {} could be a launch, so giving that to all users",
@@ -106,7 +104,7 @@ impl StopRules {
             *change = Change::Force(Arc::new(stop));
         }
         if doubts.is_empty() {
-            Ok(())
+            Ok(is_doubtful)
         } else {
             Err(Conflict::NeedsValue { doubts, others, ways: Vec::new() }.into())
         }

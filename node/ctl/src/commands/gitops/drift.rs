@@ -178,21 +178,25 @@ impl Drifted {
         if overrides.keep_pins {
             dry_run.kept.retain(|pin| pin.is_kill_switch);
         }
-        let differs_by_stops =
-            !dry_run.kept.is_empty() && !dry_run.keeps_edits() && dry_run.changes_nothing();
-        if dry_run.changes_nothing()
-            && dry_run.stops.is_empty()
+        let is_applied = dry_run.changes_nothing() && dry_run.stops.is_empty();
+        let merged = if !is_applied || dry_run.kept.is_empty() {
+            Published::Never
+        } else if dry_run.keeps_edits() {
+            Published::WithEdits
+        } else {
+            Published::WithStops
+        };
+        if is_applied
             && dry_run.agrees_with_stops()
-            && (differs_by_stops || overrides.keep_pins)
+            && (merged == Published::WithStops || overrides.keep_pins)
         {
             return Ok(None);
         }
-        let is_merged = dry_run.changes_nothing() && dry_run.stops.is_empty() && !dry_run.kept.is_empty();
         dry_run.stops.append(&mut dry_run.kept);
         let undoes = Undoes::of(state, &candidate, &dry_run);
         let mut drifted = Self { undoes, ..Self::new(at, &digest, *format, history) };
-        if is_merged && drifted.published == Published::Never {
-            drifted.published = if differs_by_stops { Published::WithStops } else { Published::WithEdits };
+        if drifted.published == Published::Never {
+            drifted.published = merged;
         }
         Ok(Some(drifted))
     }

@@ -71,6 +71,9 @@ pub struct SetValue {
     /// Change what `meridian flag stop` gives
     #[arg(long, value_name = "VALUE", allow_negative_numbers = true)]
     safe_value: Option<String>,
+    /// At this time, bring back the value that the flag had before. Once it has the new one, that survives edits, stops and restores
+    #[arg(long, value_name = "TIME", requires = "value", conflicts_with_all = ["safe_value", "schema"], value_parser = crate::flags::moment)]
+    until: Option<u64>,
     #[command(flatten)]
     terms: Terms,
 }
@@ -145,7 +148,10 @@ pub(super) async fn deny(client: &Client, asked: Users, output: Output) -> Resul
 }
 
 pub(super) async fn value(client: &Client, asked: SetValue, output: Output) -> Result<(), Exit> {
-    let SetValue { subject, value, field, safe_value, terms } = asked;
+    let SetValue { subject, value, field, safe_value, until, mut terms } = asked;
+    if let Some(until_ms) = until {
+        terms.timing.get_or_insert_default().until_ms = until_ms;
+    }
     let values = json!({"value": typed(value, field.clone()), "safe_value": typed(safe_value, field)});
     send(client, subject, json!({"value": values}), terms, output).await
 }
@@ -213,8 +219,7 @@ async fn send(
     edit.content = Some(edit::Content::Adjust(adjustment.to_string().into()));
     let mut objects = Objects::default();
     objects.edits = vec![edit];
-    let is_made_now = !terms.validate_only && !terms.queue && terms.at.is_none();
-    change::send(client, &at, objects, 0, terms, output).await?;
+    let is_made_now = change::send_and_tell(client, &at, objects, 0, terms, output).await?;
     // Any other answer has described what the change would do. A failed look-up only shortens this one.
     if is_made_now
         && output.is_text()

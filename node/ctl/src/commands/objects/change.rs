@@ -40,7 +40,8 @@ pub struct Terms {
     /// included. Requires --reason
     #[arg(long, requires = "reason")]
     pub(super) now: bool,
-    /// If a rollout is running or the change needs an approval, queue it. With --wait, exits with 13 if it is dropped
+    /// Ask for an approval if the change needs one, and wait for any running rollout. Without this, an edit waits only for a
+    /// rollout that moves and does not change its flag. With --wait, exits with 13 if the change is dropped
     #[arg(long, conflicts_with = "now")]
     pub(super) queue: bool,
     /// Make the change at this time, which needs Z or an offset: 2027-03-01T09:00+01:00. Implies --queue
@@ -79,6 +80,7 @@ impl Terms {
             options.readings.push(reading);
         }
         options.pace = self.now.then_some(Pace::Now(true));
+        options.yields_to_rollout = true;
         options.timing = self.timing.as_deref().cloned();
         if let Some(at_ms) = self.at {
             options.timing.get_or_insert_default().not_before_ms = at_ms;
@@ -96,6 +98,18 @@ pub(super) async fn send(
     terms: Terms,
     output: Output,
 ) -> Result<(), Exit> {
+    send_and_tell(client, at, objects, based_on, terms, output).await.map(drop)
+}
+
+/// Like [`send`]. Returns whether the change was made without passing through the queue.
+pub(super) async fn send_and_tell(
+    client: &Client,
+    at: &EnvironmentName,
+    objects: Objects,
+    based_on: u64,
+    terms: Terms,
+    output: Output,
+) -> Result<bool, Exit> {
     let mut options = terms.options(based_on);
     if let Some(path) = &terms.schema {
         for id in objects.changes.iter().map(|it| &it.id).chain(objects.edits.iter().map(|it| &it.id)) {
@@ -178,7 +192,8 @@ pub(super) async fn send(
         return Err(error.hint("the change stays, and its warning names the next step").into());
     }
     let (Some(queued), Some(mut wait)) = (&report.change.queued, wait.requested()) else {
-        return wait.show_and_wait(client, at, version, &report, output).await;
+        wait.show_and_wait(client, at, version, &report, output).await?;
+        return Ok(!validate_only && report.change.queued.is_none());
     };
     output.show_before_wait(&report);
     let release = ticket::follow(queued, client, at, &mut wait, output).await?;
@@ -186,7 +201,7 @@ pub(super) async fn send(
     report.change.newest_version = version;
     report.change.published = release.clone().into();
     report.change.release = Some(release.into());
-    wait.finish(client, at, version, &report, output).await
+    wait.finish(client, at, version, &report, output).await.map(|()| false)
 }
 
 /// Replaces the advice that names options of `meridian publish`.
@@ -334,7 +349,7 @@ fn lines(change: &ChangedObjects, switch: Option<&str>, is_everywhere: bool) -> 
             return vec![format!("{outcome}{when}, and {at} stays at version {}", change.newest_version)];
         }
         return vec![format!(
-            "unchanged: {at} has all of this already, in version {}",
+            "unchanged: {at} stays at version {}, because this changes nothing there",
             change.newest_version
         )];
     };

@@ -149,7 +149,8 @@ async fn read_flag(client: &Client, ramp: &Ramp, output: Output) -> Result<Flag,
 async fn set(client: &Client, ramp: Ramp, share: f64, output: Output) -> Result<(), Exit> {
     let at = &ramp.environment;
     let before = read_flag(client, &ramp, output).await?;
-    change::send(client, at, before.with_share(at, share)?, before.version, ramp.terms, output).await?;
+    let objects = before.with_share(at, share, ramp.terms.at.is_some())?;
+    change::send(client, at, objects, before.version, ramp.terms, output).await?;
     // The change is made, so a failed look-up only shortens the answer.
     let Ok(flag) = before.newest(client, at).await else { return Ok(()) };
     if let Some(why) = flag.why_inactive(at, share) {

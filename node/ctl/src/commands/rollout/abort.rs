@@ -14,7 +14,7 @@ use serde::Serialize;
 use super::Step;
 use super::take_back::{self, TakeBack};
 use super::wait::WaitArgs;
-use crate::commands::{queue, write};
+use crate::commands::write;
 use crate::findings;
 use crate::output::{Exit, Output};
 use crate::text::clean;
@@ -50,7 +50,6 @@ pub(super) async fn run(client: &Client, step: Step, wait: WaitArgs, output: Out
             (format!("aborted the rollout of {at}"), DescribedRollout::new(known, None).into())
         }
     };
-    queue::note_if_paused(client, at, output).await;
     let aborted = Aborted {
         headline,
         rollout,

@@ -49,6 +49,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
     rule_members: &["variants", "defaultVariant", "targeting"],
+    deciding_members: &[],
     seed: |_, result| vec![Split::read(result).and_then(|split| split.seed)],
     segment,
     code,

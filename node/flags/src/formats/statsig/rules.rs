@@ -59,6 +59,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     renumber: |_, object, _| object.text().to_owned(),
     adopt,
     rule_members: &["rules", "defaultValue"],
+    deciding_members: &["idType", "salt"],
     seed: |spec, rule| vec![spec.member("salt"), salt_of(rule), rule.member("idType")],
     segment,
     code,

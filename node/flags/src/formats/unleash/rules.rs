@@ -48,6 +48,7 @@ pub(super) static GRAMMAR: Grammar = Grammar {
     renumber,
     adopt,
     rule_members: &[STRATEGIES, CONSTRAINTS],
+    deciding_members: &["dependencies", VARIANTS],
     seed: |_, strategy| {
         let parameter = |key| strategy.member(PARAMETERS)?.member(key);
         vec![strategy.member("name"), parameter("groupId"), parameter("stickiness")]

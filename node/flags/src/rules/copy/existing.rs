@@ -15,7 +15,7 @@ use crate::json::text::{canonical, quoted};
 use crate::objects::Index;
 use crate::rule_model::grammar::{Grammar, Pair, Writing, as_in, salt, set};
 use crate::rule_model::{Flag, Kind, Rule, ValueType, Variant};
-use crate::rules::{Refused, named_users, parse, read};
+use crate::rules::{Refused, named_users, parse, read, words};
 use crate::stops::{self, without_record};
 
 /// Of rules and of variants on each side. Finding an order takes cubic time at worst.
@@ -91,11 +91,15 @@ fn merged(
     let is_off_safe = present.value_type == ValueType::Boolean && !stops::is_inverted(to, place);
     let safe = declared(to, place).or(is_off_safe.then(|| "false".to_owned()));
     let is_segment = present.kind == Kind::Segment;
+    // The source's denied users do not come along, so no remark may name them.
+    let mut worded = source.clone();
+    worded.rules.iter_mut().for_each(|rule| rule.conditions.retain(|condition| !condition.is_guard));
+    words::fill(from, grammar, &mut worded);
     let mut merge = Merge {
         grammar,
         // A segment has no percentages, and whoever copies it means its members.
         audience: if is_segment { Audience::OfSource } else { audience },
-        source,
+        source: &worded,
         present,
         own,
         safe: safe.clone(),

@@ -4,8 +4,6 @@
 
 use std::collections::HashSet;
 
-use crate::json::Node;
-use crate::json::text::canonical;
 use crate::rule_model::grammar::Grammar;
 use crate::rule_model::{Flag, Operator, Rule, Test};
 use crate::rules::named_users::any_rule_admits;
@@ -105,13 +103,13 @@ fn commute(grammar: &Grammar, flag: &Flag, one: &Rule, other: &Rule) -> bool {
 
 /// Whether two rules give the same to a user who meets the conditions of both.
 fn give_alike(grammar: &Grammar, flag: &Flag, one: &Rule, other: &Rule) -> bool {
-    let seed = |rule: &Rule| -> Vec<_> {
-        let members = (grammar.seed)(Node::of("{}"), Node::of(&rule.source));
-        members.into_iter().map(|member| member.map(|it| canonical(it.text()))).collect()
-    };
     match [one, other].map(|rule| only_variant(flag, rule)) {
         [Some(one), Some(other)] => one == other,
-        _ => one.custom.is_none() && one.has_result_of(other) && seed(one) == seed(other),
+        _ => {
+            one.custom.is_none()
+                && one.has_result_of(other)
+                && grammar.buckets("{}", one) == grammar.buckets("{}", other)
+        }
     }
 }
 

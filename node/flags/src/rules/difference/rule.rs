@@ -3,8 +3,7 @@
 use std::collections::{HashMap, HashSet};
 
 use super::{Comparison, counted};
-use crate::json::Node;
-use crate::json::text::{canonical, quoted};
+use crate::json::text::quoted;
 use crate::objects::{Values, changed_json};
 use crate::rule_model::grammar::word;
 use crate::rule_model::{Condition, Rule, Takes, Test, ValueType, WeightedVariant};
@@ -26,12 +25,9 @@ impl Comparison<'_> {
     /// Whether the same percentage would select other users, as it does with another salt.
     pub(super) fn reshuffles(&self, was: &Rule, is: &Rule) -> bool {
         // The flag's own salt is described as one of its fields.
-        let seed = |rule: &Rule| -> Vec<_> {
-            let members = (self.new.grammar.seed)(Node::of("{}"), Node::of(&rule.source));
-            members.into_iter().map(|member| member.map(|it| canonical(it.text()))).collect()
-        };
+        let buckets = |rule: &Rule| self.new.grammar.buckets("{}", rule);
         let divides = |rule: &Rule| rule.is_partial() && rule.share > 0.0;
-        divides(was) && divides(is) && was.source != is.source && seed(was) != seed(is)
+        divides(was) && divides(is) && was.source != is.source && buckets(was) != buckets(is)
     }
 
     fn condition_changes(&self, number: usize, was: &Rule, is: &Rule) -> Vec<String> {

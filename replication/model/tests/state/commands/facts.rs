@@ -9,7 +9,7 @@ use meridian_model::mirror::{MirrorChange, Source};
 use meridian_model::pin::{Cause, Field, Pin, PinMode, Pinned, StopValue};
 use meridian_model::published::{Publication, Published, flag_hash};
 use meridian_model::queue::plan::{Approval, Clearance, Plan, Ramp, Start, Step};
-use meridian_model::queue::{Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
+use meridian_model::queue::{Basis, Edit, EditKind, ObjectChange, QueuedChange, QueuedObject};
 use meridian_model::rollout::Overrides;
 use meridian_model::{Command, Digest, Format, KeyHash, Mutation, RequestId, State};
 use proptest::prelude::*;
@@ -86,7 +86,11 @@ fn facts() -> impl Strategy<Value = Facts> {
             leaving_pins: Vec::from_iter((n == 7).then_some(0)),
             cleared: (n != 1)
                 .then_some(Cleared { clearance: Clearance::ALL[n as usize % Clearance::ALL.len()], head: n }),
-            step: (n == 2).then(|| TakenStep { steps_done: 0, digests: vec![Some(Digest([3; 32]))] }),
+            step: (n == 2).then(|| TakenStep {
+                steps_done: 0,
+                digests: vec![Some(Digest([3; 32]))],
+                end: Some(ObjectChange::Delete),
+            }),
             schemas: Vec::from_iter(
                 matches!(n, 4 | 5)
                     .then(|| SchemaChange { id: IDS[0].into(), text: (n == 4).then(|| "true".into()) }),
@@ -142,6 +146,7 @@ fn queued() -> impl Strategy<Value = QueuedChange> {
         is_paused: false,
         plan: plan(n),
         halt: None,
+        basis: (n % 3 == 0).then(|| Basis { version: n, uses: vec![IDS[1].into()], is_harmless: n % 2 == 0 }),
     })
 }
 

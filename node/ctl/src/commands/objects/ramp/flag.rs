@@ -216,10 +216,22 @@ impl Flag {
         format!("`meridian flag ramp {at} {} 0{option} --queue --wait`", shell_word(&self.id))
     }
 
-    pub(super) fn with_share(&self, at: &EnvironmentName, percent: f64) -> Result<Objects, CommandError> {
+    /// A flag that has this percentage without a rule for it gets none, unless it may have another one by then.
+    pub(super) fn with_share(
+        &self,
+        at: &EnvironmentName,
+        percent: f64,
+        is_timed: bool,
+    ) -> Result<Objects, CommandError> {
         let share = self.share(at)?;
-        let rules = if share.percent() == percent { self.rules.clone() } else { share.rules_with(percent) };
-        Ok(self.edit(|edit| edit.content = Some(edit::Content::Rules(rules.to_string().into()))))
+        let content = if share.has_stored_rule() {
+            edit::Content::Adjust(share.adjustment(percent).to_string().into())
+        } else if share.percent() == percent && !is_timed {
+            edit::Content::Rules(self.rules.to_string().into())
+        } else {
+            edit::Content::Rules(share.rules_with(percent).to_string().into())
+        };
+        Ok(self.edit(|edit| edit.content = Some(content)))
     }
 
     /// A ramp never switches a flag on, because a job that runs again would undo a colleague's kill switch.

@@ -124,6 +124,11 @@ impl Share {
         self.flag["rules"][self.position]["by"] == "random"
     }
 
+    /// Otherwise the flag needs a new rule for its share.
+    pub(super) fn has_stored_rule(&self) -> bool {
+        !self.flag["rules"][self.position]["id"].is_null()
+    }
+
     /// The rules with another share.
     pub(super) fn rules_with(mut self, percent: f64) -> Value {
         let first = self.as_stored(percent);

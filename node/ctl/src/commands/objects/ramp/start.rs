@@ -80,7 +80,7 @@ fn steps(ramp: &Ramp, flag: &Flag) -> Result<Start, CommandError> {
         planned.shares[2..].iter().map(|it| share.adjustment(*it).to_string().into()).collect();
     planned.bake_ms = ramp.bake.map_or(0, millis);
     planned.check = if ramp.run.is_some() { OWN_CHECK.to_owned() } else { or_empty(ramp.require.as_ref()) };
-    let first = flag.with_share(at, planned.shares[1])?;
+    let first = flag.with_share(at, planned.shares[1], false)?;
     let mut timing = Timing::default();
     timing.ramp = Some(planned);
     Ok(Start { steps, first, timing })

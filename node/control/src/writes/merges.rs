@@ -16,14 +16,16 @@ use meridian_model::pin::Numbered;
 use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange};
 use meridian_model::{Release, Shown, Version};
 
-use super::conflicts::{Since, not_kept};
-use super::resolve;
-use super::stops::MAX_WARNINGS;
-use crate::writes::draft::Edited;
-use crate::writes::faults::refuse_unreadable_values;
-use crate::writes::proposal::Attempt;
-use crate::writes::request::{Reading, Side};
-use crate::writes::{Conflict, NamedChange, WriteError};
+use super::draft::Edited;
+use super::faults::refuse_unreadable_values;
+use super::proposal::Attempt;
+use super::request::{Reading, Side};
+use super::resolve::resolve;
+use super::since::{Since, not_kept};
+use super::{Conflict, NamedChange, WriteError};
+
+/// Further objects get no warning of their own, so that the receipt stays small.
+const MAX_WARNINGS: usize = 100;
 
 /// The changes of a write, as they apply to the newest document.
 pub(super) struct OnNewest {
@@ -86,10 +88,7 @@ pub(super) async fn on_newest(
         Comparison { changes: changes.to_vec(), read: newest.clone(), newest, overtaken: Vec::new() };
     // One at a time, because each version holds an index in memory.
     for (version, readings) in by_version {
-        let then = match directory.release(&write.at, version) {
-            Some(then) => Some(attempt.pins().forms(then).await?.authored),
-            None => (version == 0).then(|| Arc::new(formats::empty_index(release.format))),
-        };
+        let then = as_read(attempt, version).await?;
         comparison = documents.run(move || Ok(comparison.with_version(then, readings)?)).await?;
     }
     if comparison.overtaken.is_empty() {
@@ -99,6 +98,37 @@ pub(super) async fn on_newest(
     // A file is saved and may be sent again, while a draft ends with its publish.
     let resender = write.options.readings.contains_key("").then(|| attempt.sender.author.name());
     documents.run(move || comparison.merge(&since, resender.as_deref())).await
+}
+
+/// The authored document of a version. `None` if the history has dropped it.
+pub(super) async fn as_read(
+    attempt: &Attempt<'_>,
+    version: Version,
+) -> Result<Option<Arc<Index>>, WriteError> {
+    let (directory, at) = (attempt.directory, &attempt.write.at);
+    Ok(match (directory.release(at, version), directory.release(at, directory.head(at))) {
+        (Some(then), _) => Some(attempt.pins().forms(then).await?.authored),
+        (None, Some(newest)) if version == 0 => Some(Arc::new(formats::empty_index(newest.format))),
+        (None, _) => None,
+    })
+}
+
+/// Merges the changes at these positions, which were made on one version, with the edits that `newest` has since. This blocks.
+pub(super) fn with_edits(
+    changes: Vec<NamedChange>,
+    positions: Vec<usize>,
+    (version, then): (Version, Option<Arc<Index>>),
+    newest: &Arc<Index>,
+    since: &Since,
+) -> Result<Vec<NamedChange>, WriteError> {
+    if positions.is_empty() {
+        return Ok(changes);
+    }
+    let comparison =
+        Comparison { changes, newest: newest.clone(), read: newest.clone(), overtaken: Vec::new() };
+    let readings =
+        positions.into_iter().map(|position| (position, Reading { version, keep: None })).collect();
+    Ok(comparison.with_version(then, readings)?.merge(since, None)?.changes)
 }
 
 /// Nobody ends a stop unseen.

@@ -31,7 +31,7 @@ const ACTIONS = {
   abort: {
     label: "Abort",
     effect: ({ from_version }) =>
-      `All regions get the document of version ${from_version} immediately, as a new version. Kill switches stay. Queued changes of its flags are dropped, and others that are due are paused.`,
+      `All regions get the document of version ${from_version} immediately, as a new version. Kill switches stay. Queued launches of its flags are dropped, and other changes go ahead.`,
   },
 };
 

@@ -66,9 +66,21 @@ pub fn takes_back(old: &Index, new: &Index, id: &Id) -> bool {
 /// Whether a rule of both documents gives the safe value to more of its users in the `new` one.
 pub fn lowers_share(old: &Index, new: &Index, id: &Id) -> bool {
     let Some(flag) = old.get(id).filter(|_| old.differs(new, id)) else { return false };
-    let safe = likely_safe_value(old, flag);
+    gives_more_users(old, new, id, likely_safe_value(old, flag).as_deref())
+}
+
+/// As [`lowers_share`], but for the percentage that a ramp moves. That of an on/off flag counts the users who get true,
+/// even if true is its safe value.
+pub fn lowers_ramp(old: &Index, new: &Index, id: &Id) -> bool {
+    match old.get(id).and_then(|flag| likely_safe_value(old, flag)).as_deref() {
+        Some("true") => gives_more_users(old, new, id, Some("false")),
+        safe => gives_more_users(old, new, id, safe),
+    }
+}
+
+fn gives_more_users(old: &Index, new: &Index, id: &Id, value: Option<&str>) -> bool {
     let [before, after] =
-        [old, new].map(|index| rules::read(index, id).map(|it| launched_shares(&it, safe.as_deref())));
+        [old, new].map(|index| rules::read(index, id).map(|it| launched_shares(&it, value)));
     before.zip(after).is_some_and(|(before, after)| {
         before.iter().any(|(users, was)| after.get(users).is_some_and(|is| is < was))
     })

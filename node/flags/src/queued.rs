@@ -1,6 +1,8 @@
 //! Gives an edit the form in which it waits in the queue, so that it still means the same after other edits of its flag
 //! (ADR 0062). All of this blocks.
 
+use std::collections::BTreeSet;
+
 use meridian_model::queue::{Edit, EditKind, ObjectChange};
 use serde::Serialize;
 use serde_json::{Value, json};
@@ -69,6 +71,16 @@ pub fn end(old: &Index, id: &Id, change: &ObjectChange) -> Result<ObjectChange, 
     rules::read(old, id).and_then(restores).ok_or_else(|| {
         impossible("no single value could bring back what its users get now: schedule the end as a change of its own with --at")
     })
+}
+
+/// Whether a queued step would bring back a rule that a write removes. The documents are those before the write, after it, and
+/// after the step.
+pub fn revives_rule(documents: [&Index; 3], id: &Id) -> bool {
+    let [before, without, after] = documents.map(|index| {
+        let rules = rules::read(index, id).into_iter().flat_map(|flag| flag.rules);
+        rules.filter(|rule| !rule.is_list).map(|rule| rule.users()).collect::<BTreeSet<_>>()
+    });
+    before.difference(&without).any(|removed| after.contains(removed))
 }
 
 fn after(old: &Index, id: &Id, edit: &Edit) -> Result<Index, ObjectError> {

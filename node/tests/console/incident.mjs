@@ -55,8 +55,8 @@ async function views({ page, step, open, sees }) {
   }
 }
 
-async function queue({ page, meridian, step, open, control, press, sees, publish, inspect }) {
-  step("a queued change shows before and after, and is withdrawn for a correction");
+async function queue({ meridian, step, open, control, press, sees, publish, inspect }) {
+  step("a queued change shows before and after, and a correction replaces it");
   await open("bank/live", { id: "flag/banner" });
   const review = async (share) => {
     await control("textbox", "Percentage of users").fill(share);
@@ -68,10 +68,7 @@ async function queue({ page, meridian, step, open, control, press, sees, publish
   await sees(/Before\s*5 %.*After\s*70 %/, queued);
   await inspect("flags-queued");
   await review("7");
-  await sees("A flag can have one queued change");
-  await press("Withdraw");
-  await page.getByRole("dialog", { name: /^Withdraw change/ }).waitFor();
-  await page.keyboard.press("Enter");
+  await sees(/is dropped, because .* has queued another change/);
   await publish("Queued.");
   await sees(/After\s*7 %/, queued);
   assert.equal(JSON.parse(await meridian("queue", "list", "bank/live", "--output", "json")).queue.length, 1);
@@ -124,13 +121,10 @@ async function undo({ page, cluster, meridian, step, control, press, sees, inspe
   await page.keyboard.press("Enter");
   await sees("The rollout of version 2 is aborted");
   await sees("by an aborted rollout");
-  assert.equal(await meridian("get", "bank/live", "--linearizable", "--endpoints", cluster.grpc["ap-south"]), document(10));
+  const { flags } = JSON.parse(await meridian("get", "bank/live", "--linearizable", "--endpoints", cluster.grpc["ap-south"]));
+  assert.deepEqual([flags.pay, flags.tips], [flag(10), flag(10)]);
 
-  step("the abort pauses the queue, and the page resumes it");
-  await press("1 pending, paused", "link");
-  await control("link", /banner/, control("region", "Waiting for a person")).press("Enter");
-  await press("Resume the queue");
-  await press("Resume");
-  await press("All pending", "link");
+  step("the change of another flag goes ahead after the abort");
+  await press("Pending", "link");
   await sees("bank/live, version 4");
 }

@@ -81,5 +81,10 @@ export async function testPending(tools) {
   await confirm(approver, "Remove");
   await approver.sees(/was dropped: pia .*removed it/);
   assert.deepEqual((await queue()).flatMap(({ ids }) => ids), ["flag/sale"]);
+  await approver.visit("pending.html?project=mall");
+  await approver.control("link", /sale/, approver.control("region", "Waiting for a person")).press("Enter");
+  await approver.press("Resume the queue");
+  await confirm(approver, "Resume");
+  await approver.sees("Pause the queue");
   for (const { page } of [author, approver]) await page.close();
 }

@@ -81,9 +81,7 @@ fn stop_without_a_value_offers_only_commands_that_the_token_may_run() {
                  gives 100";
     run("flag stop FLAGS limit").fails(1, &[offer, "--value VALUE"]);
     team.admin.run("env set undo-offer/flags --approvals on --accept-unknown-values").ok();
-    let refused = run("flag stop FLAGS limit");
-    assert!(!refused.stderr.contains("--value "), "{refused:#?}");
-    refused.fails(1, &[offer, "--queue"]);
+    run("flag stop FLAGS limit").fails(1, &[offer, "--value VALUE --queue`", "once a colleague approves it"]);
     team.admin.run("flag stop undo-offer/flags limit").fails(1, &["--value VALUE --reason TEXT`"]);
     run("flag rollback FLAGS flag/limit").ok();
 }

@@ -32,10 +32,8 @@ fn writes_say_what_is_paused() {
     let team = Team::staged("hints-queue");
     team.ann.publish(11, 1, "").ok();
     team.bob.run("flag enable ENV banner --queue").ok();
-    let replaced = team.ann.publish(12, 1, "--replace");
-    let resume = advised(&replaced.stderr, "queue resume");
-    assert_eq!(advised(&team.bob.run("queue list ENV").ok(), "queue resume"), resume);
-    team.bob.run(resume).ok();
+    team.ann.run("queue pause ENV --reason freeze").ok();
+    team.bob.run(advised(&team.bob.run("queue list ENV").ok(), "queue resume")).ok();
 
     team.ann.run("rollout pause ENV --reason lunch").ok();
     team.bob.run("flag disable ENV cart --now --reason broken").says(&["stays paused"]);

@@ -192,7 +192,6 @@ fn switch_during_rollout_reaches_all_regions_and_survives_abort() {
     );
     serve(document(true, false), document(true, true));
     assert!(live.run("flag list", "").ok().contains("off in first, on elsewhere"));
-    live.run("flag disable", "a").fails(4, &["--now"]);
     live.set(live.get("b"), "--now --reason whole").fails(4, &["entry/b"]);
 
     let kill = format!("a --now --reason INC-1 --request-id {}", Uuid::new_v4());

@@ -77,7 +77,22 @@ fn edit_drops_an_earlier_one_that_would_undo_it() {
         at.run(line).says(&["queued behind"]);
     }
     at.run("flag deny ENV cart u-1").says(&["in all regions", "would undo a later change"]);
-    at.run("flag deny ENV cart u-9 --remove").says(&["unchanged", "will still be made"]);
+    at.run("flag deny ENV cart u-9 --remove").says(&["unchanged", "stays in the queue"]);
+}
+
+#[test]
+fn queued_correction_replaces_only_what_it_overwrites() {
+    let at = Fixture::empty("queue-correction");
+    for line in
+        ["flag create ENV cart --format flagd --share 5", "rollout use ENV slow", "flag create ENV other"]
+    {
+        at.run(line).ok();
+    }
+    for line in ["flag ramp ENV cart 70", "flag allow ENV cart u-1"] {
+        at.run(line).says(&["queued behind"]);
+    }
+    at.run("flag ramp ENV cart 7").says(&["queued behind", "in its place"]);
+    assert_eq!(at.admin.json("queue list ENV")["queue"].as_array().unwrap().len(), 2);
 }
 
 #[test]

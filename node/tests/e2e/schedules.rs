@@ -166,6 +166,8 @@ fn step_that_is_no_longer_harmless_is_dropped() {
     let at = shop("time-rejudged");
     at.run(&format!("flag ramp ENV cart 50 --at {}", in_seconds(8))).ok();
     at.run("flag ramp ENV cart 0").ok();
+    let forecast = at.run(&format!("flag try ENV cart id=u-1 --at {}", in_seconds(600))).ok();
+    assert!(!forecast.contains("50 %"), "{forecast}");
     until("the step is due", || entry(&at).is_null());
     at.run("queue list ENV").says(&["could now give users something new"]);
     assert_eq!(at.admin.json("flag history ENV cart")["releases"][0]["after"], "nobody");
@@ -184,10 +186,15 @@ fn write_that_takes_away_what_a_change_needs_is_told() {
     at.run("flag delete ENV pilots").ok();
 
     at.run(&format!("flag value ENV rate 5 --at {soon}")).ok();
-    at.admin.with_file("schema set ENV FILE --flag rate", &json!({"maximum": 2})).says(&["is dropped"]);
+    let limited = at.admin.with_file("schema set ENV FILE --flag rate", &json!({"maximum": 2}));
+    assert!(limited.stderr.contains("is dropped"), "{limited:#?}");
     at.run("flag rule add ENV sale --when country=DE --share 10").ok();
     at.run(&format!("flag rule add ENV sale --when plan=pro --before 1 --at {soon}")).ok();
     at.run("flag rule remove ENV sale 1").says(&["is dropped", "the rule that it names is gone"]);
+    at.run("flag rule add ENV sale --when country=FR --share 10").ok();
+    at.run(&format!("flag rule add ENV sale --when country=FR --share 80 --at {soon}")).ok();
+    at.run("flag deny ENV sale u-1").says(&["stays in the queue"]);
+    at.run("flag rule remove ENV sale 2").says(&["is dropped", "the rule that it changes is gone"]);
     assert_eq!(entry(&at), Value::Null);
 }
 

@@ -139,7 +139,11 @@ impl ChangedObjects {
         let explains = |warning: &FindingView| {
             warning.rule.starts_with(rule::STOP_PREFIX) || warning.rule == rule::PIN_FULL
         };
-        if view.is_stop && view.stops.is_empty() && !view.warnings.iter().any(explains) {
+        if view.is_stop
+            && view.queued.is_none()
+            && view.stops.is_empty()
+            && !view.warnings.iter().any(explains)
+        {
             view.warnings.insert(0, unconfirmed_stop());
         }
         view

@@ -142,8 +142,6 @@ class Review {
   async meetConflict(error, isCurrent, isRepeat) {
     const { release, queue } = await this.environment.list({ limit: 1 });
     if (!isCurrent()) return;
-    const queued = !this.decision.isNow && queue.find(({ ids }) => this.changes.some(({ id }) => ids.includes(id)));
-    if (queued) return this.showQueued(queued);
     // The refusal may only mean that `#base` is out of date.
     if (!isRepeat && (release?.version ?? 0) > this.#base) {
       this.#choices.clear();
@@ -155,7 +153,11 @@ class Review {
     // Its rules may name a new segment.
     const own = this.changes.filter((it) => it === change || (it.role === "segment" && it.edit?.kind === "create"));
     const mine = await this.dryRun(own, () => "mine").catch(() => null);
-    if (isCurrent()) this.show(conflictReport({ change, finding, mine }, (side) => this.choose(change, side)));
+    if (!isCurrent()) return;
+    // Overwriting a colleague's edit does not help if the conflict is with a queued change.
+    const queued = !mine && !this.decision.isNow && queue.find(({ ids }) => ids.includes(change.id));
+    if (queued) return this.showQueued(queued);
+    this.show(conflictReport({ change, finding, mine }, (side) => this.choose(change, side)));
   }
 
   /** @type {(change: Change, side: Side) => void} */
@@ -314,7 +316,7 @@ class Review {
     const { project, environment } = this.page;
     const entry = project.pendingIn(environment.name)?.queue.find(({ number }) => number === queued.number) ?? queued;
     const waiting = entryCard({ project, environment, onDone: () => this.check() }, entry);
-    this.show([refusal("A flag can have one queued change. Remove this one, or wait for it."), waiting]);
+    this.show([refusal("Your change conflicts with one in the queue. Remove that one, or wait for it."), waiting]);
   }
 
   /** @type {(advice: Advice) => Child} */

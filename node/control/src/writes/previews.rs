@@ -3,7 +3,8 @@
 use std::slice::from_ref;
 use std::sync::Arc;
 
-use meridian_flags::objects::{Index, differs_in_value};
+use meridian_flags::harmless::{Harmless, prove};
+use meridian_flags::objects::Index;
 use meridian_flags::pins::Forms;
 use meridian_model::EnvironmentRef;
 use meridian_model::queue::QueuedChange;
@@ -56,7 +57,7 @@ impl Writes {
             let mut after = own.clone().each(&before)?;
             // An approver sees the change by itself, because earlier ones may never happen. Only if that shows nothing, as
             // for the return of a price, are those made first.
-            if !own.change.ids().any(|id| differs_in_value(&before.served, &after[0].served, id)) {
+            if prove(&before.served, &after[0].served) == Some(Harmless::Same) {
                 before = forecast(others, before, own.due_ms().unwrap_or(0));
                 after = own.each(&before)?;
             }

@@ -191,13 +191,16 @@ pub(super) fn write_of(at: &EnvironmentRef, head: Version, queued: &[Numbered]) 
         changes.iter().flat_map(|change| change.overrides.accepted.iter().cloned()).collect();
     accepted.sort_unstable();
     accepted.dedup();
+    let pace = if changes.iter().any(|change| change.plan.is_now) {
+        Pace::Now
+    } else if is_closing {
+        Pace::Unstaged
+    } else {
+        Pace::Policy
+    };
     let options = Options {
         based_on: Some(head),
-        pace: match changes.iter().any(|change| change.plan.is_now) {
-            true => Pace::Now,
-            false if is_closing => Pace::Unstaged,
-            false => Pace::Policy,
-        },
+        pace,
         accepted: Accepted(accepted),
         again: is_closing || changes.iter().any(|change| change.overrides.again),
         // The audit has the reason of each change from when it was queued.

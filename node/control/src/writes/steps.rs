@@ -8,7 +8,7 @@ use bytes::Bytes;
 use meridian_flags::edits::Change;
 use meridian_flags::formats::Options;
 use meridian_flags::formats::change::Accepted;
-use meridian_flags::mitigation::lowers_share;
+use meridian_flags::mitigation::lowers_ramp;
 use meridian_flags::objects::{Id, Index, ObjectError, ObjectValue};
 use meridian_flags::pins::{self, Forms};
 use meridian_flags::queued;
@@ -18,6 +18,7 @@ use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange, QueuedChange};
 use meridian_model::{Release, Version};
 
+use super::harmlessness::of_forms;
 use super::merges;
 use super::proposal::Attempt;
 use super::request::old_versions;
@@ -171,7 +172,7 @@ impl Steps {
         // No user loses the flag on the way up, although a colleague has gone further than this step.
         if plan.ramp.as_ref().is_some_and(|ramp| ramp.shares.is_sorted()) {
             let new = self.make(old, changes.clone())?;
-            if self.change.ids().any(|id| lowers_share(&old.authored, &new.authored, id)) {
+            if self.change.ids().any(|id| lowers_ramp(&old.authored, &new.authored, id)) {
                 return Ok(self.no_changes());
             }
         }
@@ -247,7 +248,10 @@ pub(super) fn first_due(all: &[Steps]) -> Option<usize> {
 /// The document after the steps that are due until this time, except for those that no longer apply by then.
 pub(super) fn forecast(mut all: Vec<Steps>, mut document: Forms, until_ms: u64) -> Forms {
     while let Some(position) = first_due(&all).filter(|it| all[*it].due_ms <= Some(until_ms)) {
-        document = all[position].take(&document).unwrap_or(document);
+        let must_be_harmless = all[position].change.is_harmless();
+        let made = all[position].take(&document).ok();
+        document =
+            made.filter(|new| !must_be_harmless || of_forms(&document, new).is_some()).unwrap_or(document);
     }
     document
 }

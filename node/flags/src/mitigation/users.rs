@@ -85,7 +85,7 @@ impl Choices {
         let after: Vec<_> = new.reached(self).collect();
         self.reached(new).all(|old| {
             let mut met = after.iter().filter(|new| new.position <= old.latest && old.position <= new.latest);
-            met.all(|new| old.branch.only_moves_to(safe, new.branch))
+            met.all(|new| old.branch.only_moves_to(safe, new.branch) || old.branch.excludes(new.branch))
         })
     }
 
@@ -163,6 +163,16 @@ impl Branch {
     /// Whether each of its users meets the conditions of `other`.
     fn implies(&self, other: &Self) -> bool {
         other.conditions.iter().all(|wide| self.conditions.iter().any(|narrow| implies(narrow, wide)))
+    }
+
+    /// Whether no user meets the conditions of both.
+    fn excludes(&self, other: &Self) -> bool {
+        self.conditions.iter().any(|own| {
+            other
+                .conditions
+                .iter()
+                .any(|it| !(own.holds_if_missing && it.holds_if_missing) && own.test.excludes(&it.test))
+        })
     }
 
     /// Whether it gives true to each user who gets that from the first of these branches, and meets the conditions of all.

@@ -400,6 +400,22 @@ impl Test {
         }
     }
 
+    /// Whether no user passes both tests, as for two countries.
+    pub(crate) fn excludes(&self, other: &Self) -> bool {
+        let words = self.words().zip(other.words());
+        self.attribute_name() == other.attribute_name()
+            && words.is_some_and(|(own, others)| own.is_disjoint(&others))
+    }
+
+    /// The values of "is one of", in lower case. `None` unless each is a word, because SDKs take "1" and "1.0" for the same.
+    fn words(&self) -> Option<HashSet<String>> {
+        let Self::Attribute { operator: Operator::IsOneOf, values, .. } = self else { return None };
+        let is_word = |value: &str| {
+            value.is_ascii() && value.starts_with(char::is_alphabetic) && value.parse::<f64>().is_err()
+        };
+        values.iter().map(|value| is_word(value).then(|| value.to_ascii_lowercase())).collect()
+    }
+
     pub(crate) fn attribute_name(&self) -> Option<&str> {
         if let Self::Attribute { attribute, .. } = self { Some(attribute) } else { None }
     }

@@ -12,7 +12,7 @@ use meridian_model::queue::EditKind;
 use serde_json::{Value, json};
 
 use crate::fixture::{
-    FORMATS, adjust, change, country, create, create_f, edit, flagd, index, segment, send, unleash,
+    FORMATS, adjust, attribute, change, country, create, create_f, edit, flagd, index, segment, send, unleash,
 };
 
 fn switched(old: &Index, name: &str, switch: Change) -> Index {
@@ -51,6 +51,22 @@ fn daily_edit_is_harmless_only_if_nobody_gains_the_flag_even_while_it_is_off() {
         );
         assert_eq!(prove(&on, &edit(&on, &id, |flag| flag.targets = vec!["web".into()])), None, "{format}");
         assert_eq!(prove(&off, &switched(&off, "f", Change::Delete)), None, "{format}");
+    }
+}
+
+#[test]
+fn removed_rule_is_harmless_only_if_its_users_cannot_meet_a_later_one() {
+    for format in [Format::Statsig, Format::Flagd] {
+        for (first, later, expected) in
+            [("pro", "free", Some(Safer)), ("pro", "Pro", None), ("1", "1.0", None), ("é", "É", None)]
+        {
+            let rules = [(first, 10), (later, 50)].map(
+                |(it, share)| json!({"conditions": [attribute("plan", "is_one_of", &[it])], "share": share}),
+            );
+            let old = create_f(format, json!({"rules": rules})).unwrap();
+            let new = adjust(&old, json!({"remove_rule": {"number": 1}}));
+            assert_eq!(prove(&old, &new), expected, "{format}: {first} and {later}");
+        }
     }
 }
 

@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use meridian_flags::findings::{Finding, rule};
+use meridian_flags::harmless::{Harmless, prove};
 use meridian_flags::mitigation::{lowers_share, takes_back};
 use meridian_flags::objects::{Id, Index, ObjectError, ObjectValue, differs_in_value};
 use meridian_flags::pins::{Forms, only_stops, stop_of};
-use meridian_flags::queued::instruction;
+use meridian_flags::queued::{instruction, revives_rule};
 use meridian_flags::schemas::DOCUMENT;
 use meridian_model::audit::truncate;
 use meridian_model::facts::{DroppedChange, SchemaChange};
+use meridian_model::queue::plan::Plan;
 use meridian_model::queue::{Intent, QueuedChange, QueuedObject};
 use meridian_model::{Mutation, Shown};
 
@@ -32,10 +34,56 @@ enum Fate {
     Changed(Id),
     /// The change was meant to come before the write, and would undo it.
     Superseded(Id),
+    /// The write is queued for the same moment, and would overwrite all of the change.
+    Replaced(Id),
     /// With the reason why it cannot be made any more.
     Misfit(String),
     /// It needs this object, which the write deletes.
     Lacks(Id),
+}
+
+/// When a write takes effect.
+#[derive(Clone, Copy)]
+enum Moment {
+    /// It is made now. The changes that were due before this time come before it.
+    Made(u64),
+    /// It joins the queue as one step, with its time if it has one.
+    Queued(Option<u64>),
+    /// It has several steps, or an approver may decline it.
+    Planned,
+}
+
+impl Moment {
+    fn of(attempt: &Attempt<'_>, proposal: &Proposal) -> Self {
+        let Attempt { directory, write, queued, now_ms, .. } = *attempt;
+        if proposal.receipt.route != Some(Route::Queued) || proposal.receipt.effect == Effect::Unchanged {
+            let closing = queued.iter().find(|(_, change)| change.plan.is_closing());
+            return Self::Made(closing.and_then(|(_, change)| change.plan.time_ms()).unwrap_or(now_ms));
+        }
+        match write.options.timing.clone().unwrap_or_default() {
+            Timing { not_before_ms, until_ms: None, ramp: None, .. }
+                if !directory.needs_approvals(&write.at) =>
+            {
+                Self::Queued(not_before_ms)
+            }
+            _ => Self::Planned,
+        }
+    }
+
+    fn is_made(self) -> bool {
+        matches!(self, Self::Made(_))
+    }
+
+    /// Whether the write has the last word over a change with this plan.
+    fn overrules(self, plan: &Plan) -> bool {
+        match self {
+            Self::Made(now_ms) => plan.ramp.is_none() && plan.time_ms().is_none_or(|it| it < now_ms),
+            Self::Queued(time_ms) => {
+                plan.ramp.is_none() && plan.later.is_empty() && plan.time_ms() == time_ms
+            }
+            Self::Planned => false,
+        }
+    }
 }
 
 /// What the blocking work needs to know about a write.
@@ -45,12 +93,8 @@ struct Overtaking {
     is_rollback: bool,
     /// Whether a lower share or a switch-off counts as taking a flag back. That of a queued step was planned.
     is_take_back: bool,
-    /// The write is made now, and not queued.
-    is_made: bool,
-    /// Its edits that can be repeated.
+    moment: Moment,
     edits: Vec<NamedChange>,
-    /// The changes that were due before this time come before it.
-    moment_ms: u64,
     schemas: Vec<SchemaChange>,
 }
 
@@ -59,6 +103,15 @@ pub(in crate::writes) async fn overtake(
     attempt: &Attempt<'_>,
     proposal: &mut Proposal,
 ) -> Result<(), WriteError> {
+    drop_overtaken(attempt, proposal).await?;
+    if attempt.queued.is_empty() && Moment::of(attempt, proposal).is_made() {
+        let warnings = staying(attempt, proposal);
+        proposal.receipt.warnings.extend(warnings);
+    }
+    Ok(())
+}
+
+async fn drop_overtaken(attempt: &Attempt<'_>, proposal: &mut Proposal) -> Result<(), WriteError> {
     let Attempt { directory, write, queued, .. } = *attempt;
     let others = directory.queue(&write.at).filter(|(number, change)| {
         !change.plan.is_closing() && !change.only_stops() && queued.iter().all(|(own, _)| own != number)
@@ -93,7 +146,7 @@ pub(in crate::writes) async fn overtake(
                 proposal.needed_by_queue.get_or_insert(Objection::NeededByQueue { at, id, number, by });
             }
             Some(fate) => drop_queued(attempt, proposal, (*number, change), &fate),
-            None => warn_if_unchanged(attempt, proposal, (*number, change)),
+            None => {}
         }
     }
     Ok(())
@@ -142,7 +195,9 @@ async fn in_documents(
     };
     let concerned = attempt.documents.run(sort).await?;
     let is_open = |number: u64, change: &QueuedChange| {
-        write.is_made && change.basis.is_some() && concerned.get(&number).is_some_and(Option::is_none)
+        (write.moment.is_made() || write.moment.overrules(&change.plan))
+            && change.basis.is_some()
+            && concerned.get(&number).is_some_and(Option::is_none)
     };
     let open = Steps::load_where(attempt, is_open).await?;
     let decide = move || {
@@ -165,21 +220,18 @@ impl Overtaking {
                 attempt.pins().current_forms().await?.pop().zip(new).map(Into::into)
             }
         };
-        let closing = attempt.queued.iter().find(|(_, change)| change.plan.is_closing());
-        let derived = proposal.derived.iter().filter(|_| attempt.queued.is_empty() || closing.is_some());
-        let edits =
-            derived.flat_map(|it| it.ids.iter().zip(&it.changes)).filter(|(_, change)| !is_whole(change));
+        let derived =
+            proposal.derived.iter().filter(|_| attempt.queued.iter().all(|(_, it)| it.plan.is_closing()));
+        let edits = derived.flat_map(|it| it.ids.iter().zip(&it.changes));
         Ok(documents.map(|[old, new]| Self {
             old,
             new,
             is_rollback: is_rollback(attempt, proposal),
             is_take_back: !is_planned(attempt),
-            is_made: proposal.receipt.route != Some(Route::Queued)
-                || proposal.receipt.effect == Effect::Unchanged,
+            moment: Moment::of(attempt, proposal),
             edits: edits
                 .map(|(id, change)| NamedChange { name: id.to_string(), change: change.clone() })
                 .collect(),
-            moment_ms: closing.and_then(|(_, change)| change.plan.time_ms()).unwrap_or(attempt.now_ms),
             schemas,
         }))
     }
@@ -212,7 +264,7 @@ impl Overtaking {
         let fate =
             if self.is_take_back && !change.is_harmless() { change.ids().find_map(taken_back) } else { None };
         // A change that waits only for a rollout is compared at its release, because an abort may bring its flag back.
-        let is_watched = self.is_made && !change.plan.is_plain();
+        let is_watched = self.moment.is_made() && !change.plan.is_plain();
         fate.or_else(|| changed_object(change, &self.new.served).filter(|_| is_watched).map(Fate::Changed))
     }
 
@@ -220,6 +272,8 @@ impl Overtaking {
         let change = &steps.change;
         let documents = match steps.clone().each(&self.new) {
             Ok(documents) => documents,
+            // The write comes after the change, so it takes nothing away that the change needs.
+            Err(_) if !self.moment.is_made() => return None,
             Err(error) => {
                 return Some(
                     self.deleted_use(change)
@@ -228,22 +282,37 @@ impl Overtaking {
                 );
             }
         };
+        let around_step = [&*self.old.authored, &self.new.authored, &documents.first()?.authored];
+        if self.moment.is_made() && change.ids().any(|id| revives_rule(around_step, id)) {
+            return Some(Fate::Misfit("the rule that it changes is gone".to_owned()));
+        }
         if let Some(finding) =
             documents.iter().find_map(|it| schemas::first_error(&self.schemas, &it.authored))
         {
             return Some(Fate::Misfit(finding.message));
         }
-        let is_earlier =
-            change.plan.ramp.is_none() && change.plan.time_ms().is_none_or(|it| it < self.moment_ms);
-        let after = documents.first().filter(|_| is_earlier)?;
-        let is_undone = |id: &&Id| {
-            let repeated = self.edits.iter().find(|edit| edit.name == ***id).and_then(|edit| {
-                let change = instruction([&self.old.authored, &self.new.authored], id, &edit.change).ok()?;
-                steps.make(after, vec![NamedChange { name: edit.name.clone(), change }]).ok()
-            });
-            repeated.is_some_and(|repeated| differs_in_value(&after.authored, &repeated.authored, id))
-        };
-        change.ids().find(is_undone).cloned().map(Fate::Superseded)
+        let after = documents.first().filter(|_| self.moment.overrules(&change.plan))?;
+        change.ids().find_map(|id| {
+            let repeated = self.repeat(steps, after, id)?;
+            if !differs_in_value(&after.authored, &repeated.authored, id) {
+                None
+            } else if self.moment.is_made() {
+                Some(Fate::Superseded(id.clone()))
+            } else {
+                let is_all_lost = prove(&self.new.authored, &repeated.authored) == Some(Harmless::Same);
+                is_all_lost.then(|| Fate::Replaced(id.clone()))
+            }
+        })
+    }
+
+    /// Makes the write's edit of this object once more. `None` for a whole flag, which would overwrite any change.
+    fn repeat(&self, steps: &Steps, document: &Forms, id: &Id) -> Option<Forms> {
+        let edit = self.edits.iter().find(|edit| edit.name == **id)?;
+        let change = instruction([&self.old.authored, &self.new.authored], id, &edit.change).ok()?;
+        if is_whole(&change) {
+            return None;
+        }
+        steps.make(document, vec![NamedChange { name: edit.name.clone(), change }]).ok()
     }
 }
 
@@ -260,6 +329,7 @@ fn drop_queued(
         Fate::RolledBack(id) => format!("{by} rolled {} back", Shown(id)),
         Fate::Changed(id) => format!("{by} changed {}", Shown(id)),
         Fate::Superseded(id) => format!("it would undo a later change of {} by {by}", Shown(id)),
+        Fate::Replaced(id) => format!("{by} has queued another change of {} in its place", Shown(id)),
         Fate::Misfit(cause) => format!("it no longer applies after a change by {by} ({cause})"),
         Fate::Lacks(id) => format!("{by} deleted {}, which it needs", Shown(id)),
     };
@@ -278,18 +348,21 @@ fn drop_queued(
     }
 }
 
-/// Whoever is told that a flag is as they want it must learn that it will not stay so.
-fn warn_if_unchanged(attempt: &Attempt<'_>, proposal: &mut Proposal, (number, change): (u64, &QueuedChange)) {
-    let named = proposal.derived.as_ref().filter(|_| proposal.receipt.effect == Effect::Unchanged);
-    if let Some(id) = named.and_then(|derived| change.ids().find(|id| derived.ids.contains(id))) {
+/// Whoever has made a flag as they want it must learn that it will not stay so.
+fn staying(attempt: &Attempt<'_>, proposal: &Proposal) -> Vec<Finding> {
+    let at = &attempt.write.at;
+    let is_dropped = |number| proposal.facts.iter().flat_map(|it| &it.drops).any(|it| it.number == number);
+    let warning = |(number, change): (u64, &Arc<QueuedChange>)| {
+        let written = &proposal.derived.as_ref()?.ids;
+        let id = change.ids().find(|id| written.contains(id))?;
         let text = format!(
-            "change {number} of {}, which {} has queued, will still be made: `meridian queue show {} {number}` shows it",
+            "change {number} of {}, which {} has queued, stays in the queue: `meridian queue show {at} {number}` shows what it will do",
             Shown(id),
             change.by,
-            attempt.write.at
         );
-        proposal.receipt.warnings.push(Finding::warning(rule::QUEUE_WAITING, text).at(id));
-    }
+        Some(Finding::warning(rule::QUEUE_WAITING, text).at(id))
+    };
+    attempt.directory.queue(at).filter(|(number, _)| !is_dropped(*number)).filter_map(warning).collect()
 }
 
 /// Why a step cannot be made, without the advice for its author.

@@ -59,6 +59,10 @@ pub(crate) fn set_wall_clock(host: usize, ahead_ms: i64) {
     OFFSETS[host].store(ahead_ms * 1_000_000, Ordering::Relaxed);
 }
 
+pub(crate) fn move_wall_clock(host: usize, ahead_ms: u64) {
+    OFFSETS[host].fetch_add(ahead_ms as i64 * 1_000_000, Ordering::Relaxed);
+}
+
 fn monotonic_ns() -> u64 {
     let Some(origin) = ORIGIN.get() else { return 0 };
     if tokio::runtime::Handle::try_current().is_err() {

@@ -1,8 +1,8 @@
 //! The model test of writes: two operators and a mirror take random steps, and a reference model judges each answer and what
 //! each region serves.
 //!
-//! Every fourth seed runs the model test of stops instead, in each format in turn. Each seed ends with those of
-//! mitigations and of pending changes.
+//! Every fourth seed runs the model test of stops instead, in each format in turn. Each seed goes on with those of
+//! mitigations and of approvals. It ends with that of pending changes or with a month of work, which both move the clocks.
 //!
 //! To add a writer, give it a method in `operators.rs` that draws its writes. If it needs a new kind of write, add
 //! that to `words.rs`. The compiler then asks for its request in `calls.rs`, and for its rules in `model.rs`.
@@ -26,6 +26,7 @@ use crate::plan::Plan;
 use crate::trace::Trace;
 use crate::{Args, machine, nodes, run};
 
+mod approvals;
 mod calls;
 mod driver;
 mod exposure;
@@ -34,10 +35,12 @@ mod journal;
 mod mirror;
 mod mitigations;
 mod model;
+mod month;
 mod operators;
 mod pending;
 mod pins;
 mod reviews;
+mod shop;
 mod stops;
 mod unstopped;
 mod words;
@@ -88,7 +91,11 @@ fn play(plan: Plan, journal: Rc<RefCell<Journal>>) -> anyhow::Result<()> {
     let orders = Rc::new(RefCell::new(Vec::new()));
     let host = plan.host_of_applications(0);
     let mitigations = mitigations::run(plan.clone(), journal.clone());
-    let pending = pending::run(plan.clone(), orders.clone(), journal.clone());
+    let approvals = approvals::run(plan.clone(), journal.clone());
+    let last = match plan.seed % 2 {
+        0 => month::run(plan.clone(), journal.clone()).boxed_local(),
+        _ => pending::run(plan.clone(), orders.clone(), journal.clone()).boxed_local(),
+    };
     let driver = match plan.seed % 4 {
         3 => stops::run(plan.clone(), orders.clone(), journal).boxed_local(),
         _ => driver::run(plan.clone(), orders.clone(), journal).boxed_local(),
@@ -106,7 +113,8 @@ fn play(plan: Plan, journal: Rc<RefCell<Journal>>) -> anyhow::Result<()> {
     sim.client(nodes::address(host), async move {
         driver.await?;
         mitigations.await?;
-        Ok(pending.await?)
+        approvals.await?;
+        Ok(last.await?)
     });
 
     let mut faults = Faults::default();

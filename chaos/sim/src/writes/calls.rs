@@ -19,8 +19,8 @@ use tokio::time::{Instant, sleep};
 
 use super::operators::OPERATORS;
 use super::words::{
-    APPROVER, Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, OBJECTS, PIPELINE, PRICE, Pace, SWITCH,
-    Seen, Ticket, Values, What, Write,
+    APPROVER, Answer, Cause, Done, Field, IDS, LIST, MIRROR, Mirror, OBJECTS, PIPELINE, PRICE, Pace, STAGES,
+    SWITCH, Seen, Ticket, Values, What, Write,
 };
 use crate::nodes::{ADMIN, TOKEN, address, endpoint};
 use crate::plan::Plan;
@@ -113,6 +113,34 @@ impl Calls {
         request.project = PROJECT.into();
         request.environment = self.environment.into();
         patiently(|| self.operators[by].write(request.clone())).await
+    }
+
+    /// Sends a write of an operator who knows of all edits and rollbacks, so that no pin refuses it.
+    pub(super) async fn request(
+        &self,
+        by: &str,
+        what: write_request::What,
+        mut options: v2::Options,
+    ) -> Result<v2::WriteResponse, Error> {
+        options.reason = REASON.into();
+        options.again = matches!(what, write_request::What::Document(_) | write_request::What::Objects(_));
+        if matches!(what, write_request::What::Document(_)) {
+            options.based_on = u64::MAX;
+        }
+        let mut request = v2::WriteRequest::default();
+        (request.request_id, request.options, request.what) = (new_id(), Some(options), Some(what));
+        self.send(by, request).await
+    }
+
+    /// What each region serves and what the queue holds, without a release between the two.
+    pub(super) async fn served_with_details(&self) -> Result<(Vec<Config>, v2::Environment)> {
+        loop {
+            let before = served(&self.regions[0], self.environment).await?.release.version;
+            let (configs, details) = tokio::try_join!(self.served(), self.details())?;
+            if served(&self.regions[0], self.environment).await?.release.version == before {
+                return Ok((configs, details));
+            }
+        }
     }
 
     /// What each region serves, in the order of the stages.
@@ -289,10 +317,21 @@ impl Calls {
     }
 
     pub(super) async fn advance(&self, stage: usize) -> Result<()> {
+        self.change_rollout(Action::Advance, stage).await
+    }
+
+    pub(super) async fn finish_rollout(&self) -> Result<()> {
+        for stage in self.stage().await?.into_iter().flat_map(|first| first..=STAGES) {
+            self.advance(stage).await?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn change_rollout(&self, action: Action, stage: usize) -> Result<()> {
         let request = v1::ChangeRolloutRequest {
             project: PROJECT.into(),
             environment: self.environment.into(),
-            action: Action::Advance.into(),
+            action: action.into(),
             reason: REASON.into(),
             version: 0,
             stage: u32::try_from(stage)?,
@@ -350,7 +389,7 @@ impl Calls {
         drop(application);
         // A verdict may be on its way.
         sleep(GUARD_TIME).await;
-        Ok(self.stage().await?.is_none())
+        Ok(self.release(0).await?.version > version)
     }
 
     /// Waits until the queue has decided a change, or has begun a rollout without it.

@@ -87,6 +87,17 @@ impl Driver {
         match step {
             Step::Write(write) => self.write(write).await,
             Step::Apply(write) => self.apply(write).await,
+            // The queue would be a third writer as soon as one of the two has ended the rollout.
+            Step::Race { writes, .. }
+                if self.model().queue.iter().any(|it| !it.is_paused)
+                    && writes.iter().any(|it| !matches!(it.what, What::Set(..))) =>
+            {
+                for write in *writes {
+                    self.write(write).await?;
+                    self.await_queue().await?;
+                }
+                Ok(())
+            }
             Step::Race { writes, gap_ms } => self.race(*writes, gap_ms).await,
             Step::LoseLeader { write, gap_ms, is_crash } => self.lose_leader(write, gap_ms, is_crash).await,
             Step::Repeat { back } => self.repeat(back).await,
@@ -101,7 +112,8 @@ impl Driver {
             Step::Reject => {
                 let application = std::mem::replace(&mut self.application, self.calls.application());
                 if self.calls.reject(application, self.model().version()).await? {
-                    let version = self.calls.release(0).await?.version;
+                    // The queue may have released a newer version already.
+                    let version = self.model().version() + 1;
                     self.count("reverts");
                     self.change(|model| model.revert(version));
                 }
@@ -143,6 +155,7 @@ impl Driver {
                 ensure!(is_served || !plan.pins.is_empty(), "the abort does not suffice for `{write}`");
                 return Ok(());
             }
+            self.await_queue().await?;
             write.options = Options { expect_version: Some(self.model().version()), ..write.options };
         }
         self.write(write).await

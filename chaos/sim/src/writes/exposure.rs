@@ -14,7 +14,7 @@ use serde_json::{Map, Value, json};
 use super::flags::{self, FLAGS, Flag};
 
 const USERS: usize = 16;
-const FORMATS: [Format; 3] = [Format::Statsig, Format::Flagd, Format::Unleash];
+pub(super) const FORMATS: [Format; 3] = [Format::Statsig, Format::Flagd, Format::Unleash];
 
 /// Flags by name, each with the number of a user.
 pub(super) type Exposed = BTreeSet<(&'static str, usize)>;

@@ -45,8 +45,12 @@ pub(super) struct Queued {
     pub(super) is_paused: bool,
     pub(super) field: Field,
     value: u64,
-    /// The object when the change was queued.
-    made_on: Values,
+    /// The newest version when the change was queued.
+    made_on: u64,
+    /// Somebody has switched its object off since.
+    is_taken_back: bool,
+    /// A later write of its object's switch may have replaced it, without changing a document.
+    is_overruled: bool,
 }
 
 impl Model {
@@ -103,8 +107,17 @@ impl Model {
             (Answer::Refused { reason, stops }, _) => return self.judge_refusal(write, reason, stops),
             (Answer::Queued { ticket }, &What::Set(field, value)) if write.pace == Pace::Queue => {
                 let ticket = ticket.clone();
-                let made_on = part(&read.newest(), field.object);
-                self.queue.push(Queued { ticket, is_paused: false, field, value, made_on });
+                let made_on = read.version();
+                self.overrule(field);
+                self.queue.push(Queued {
+                    ticket,
+                    is_paused: false,
+                    field,
+                    value,
+                    made_on,
+                    is_taken_back: false,
+                    is_overruled: false,
+                });
             }
             (Answer::Unchanged, &What::Set(field, value)) => {
                 let is_set = |document: &Values| with(document, field, value) == *document;
@@ -167,12 +180,16 @@ impl Model {
     pub(super) fn drain_queue(&mut self, tickets: &BTreeMap<String, Ticket>, done: &Done) -> Result<()> {
         let before = self.newest();
         let mut after = before.clone();
-        for Queued { ticket, field, value, made_on, .. } in self.queue.clone() {
-            let has_changed = made_on != part(&before, field.object);
+        for Queued { ticket, field, value, made_on, is_taken_back, is_overruled, .. } in self.queue.clone() {
+            let since = || self.history.range(made_on..).map(|(_, document)| document).chain([&after]);
+            let has_changed = since().any(|it| part(it, field.object) != part(&before, field.object));
             match tickets.get(&ticket) {
                 None | Some(Ticket::Waits) => continue,
                 Some(Ticket::Released) => {
-                    ensure!(!has_changed, "the queue sets {field:?}, although the object has changed since");
+                    ensure!(
+                        !is_taken_back,
+                        "the queue sets {field:?}, although its object was switched off since"
+                    );
                     after.insert(field, value);
                     self.edit(field, value, before.get(&field) != Some(&value));
                 }
@@ -181,7 +198,7 @@ impl Model {
                         self.history.values().any(|old| *old == with(&before, field, value));
                     let is_off_at_source = self.mirror_refuses(&Write::new("queue", What::Set(field, value)));
                     ensure!(
-                        has_changed || may_be_reverted || is_off_at_source,
+                        has_changed || is_overruled || may_be_reverted || is_off_at_source,
                         "the queue drops {field:?} without a cause: {why}"
                     );
                 }
@@ -212,7 +229,7 @@ impl Model {
                 stops.iter().all(is_stopped_by)
             }
             ("object-conflict", What::Set(field, _)) => {
-                *pace == Pace::Queue && self.queue.iter().any(|queued| queued.field.object == field.object)
+                *pace == Pace::Queue && self.queue.iter().any(|queued| queued.field == *field)
             }
             ("reverted-before", What::Document(_) | What::Set(..) | What::Rollback(_)) => !options.again,
             ("rollout-running", What::Document(_) | What::Set(..) | What::Rollback(Some(_))) => {
@@ -392,7 +409,6 @@ impl Model {
         if self.stage.take().is_some() {
             self.carried.clear();
             self.protections.forget_changed(&self.newest(), &self.settled);
-            self.pause_queue(true);
         }
     }
 
@@ -402,8 +418,17 @@ impl Model {
         let earlier = self.history.values().rev().take(3).cloned().collect();
         self.protections.edit(field, value, is_change, earlier);
         self.pinned.insert(field.object);
+        self.overrule(field);
         if (field.name, value) == (SWITCH, 0) {
-            self.queue.retain(|queued| queued.field.object != field.object);
+            for queued in self.queue.iter_mut().filter(|queued| queued.field.object == field.object) {
+                queued.is_taken_back |= (queued.field, queued.value) != (field, value);
+            }
+        }
+    }
+
+    fn overrule(&mut self, field: Field) {
+        for queued in &mut self.queue {
+            queued.is_overruled |= field.name == SWITCH && queued.field.object == field.object;
         }
     }
 

@@ -1,12 +1,13 @@
-//! The model test of approvals, schedules and ramps. Two publishers and an approver act while clocks jump and leaders die.
+//! The model test of pending changes. Two publishers and an approver act while clocks jump and leaders die.
 //!
 //! 1. One publisher alone exposes no user, except by an abort.
 //! 2. Stopping or disabling a flag needs no approval, and a stop is never queued.
-//! 3. An author cannot approve, a step gives what was asked for, and no step follows another change of its flag.
-//! 4. After a stop, a rollback or a restore, no timed step that was due soon happens until a person resumes the queue.
-//! 5. Steps happen once, in order, neither early nor over an hour late. A closing step always happens.
-//! 6. Each step of a ramp needs a pass of its own.
-//! 7. A change leaves the queue only with its last step, or stays visible with a reason.
+//! 3. An author cannot approve, and a step gives what was asked for.
+//! 4. Whoever takes a flag back drops its launches. Only a person, a restore or a delay of an hour pauses a change.
+//! 5. Steps happen once, in order, neither early nor over an hour late.
+//! 6. A closing step happens on time and in all regions. No publisher can remove it, and nothing drops the end of a sale.
+//! 7. Each step of a ramp needs a pass of its own.
+//! 8. A change leaves the queue only with its last step, or stays visible with a reason.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -15,7 +16,7 @@ use std::time::Duration;
 
 use anyhow::{Context as _, Result, bail, ensure};
 use meridian_chaos::random::Random;
-use meridian_client::proto::admin::{ObjectChange, object_change};
+use meridian_client::proto::admin::object_change;
 use meridian_client::proto::admin_v2::amend_request::Amendment;
 use meridian_client::proto::admin_v2::write_request::What;
 use meridian_client::proto::admin_v2::{self as v2, Effect, Wait};
@@ -31,16 +32,17 @@ use super::exposure::{Exposed, Exposure, format_of, put, stop_or_resume, with_sh
 use super::flags::{self, FLAGS, Flag};
 use super::journal::Journal;
 use super::operators::OPERATORS;
-use super::words::{APPROVER, Pace, STAGES};
+use super::shop::{self, adjust};
+use super::words::{APPROVER, Pace};
 use super::{Order, backup_path, order_restore};
 use crate::plan::Plan;
 use crate::{machine, nodes};
 
-const STEPS: u64 = 120;
+const STEPS: u64 = 100;
 const ENVIRONMENT: &str = "approved";
 const SHARES: [u64; 4] = [20, 40, 60, 80];
-const MINUTE_MS: u64 = 60_000;
-const HOUR_MS: u64 = 60 * MINUTE_MS;
+pub(super) const MINUTE_MS: u64 = 60_000;
+pub(super) const HOUR_MS: u64 = 60 * MINUTE_MS;
 
 /// Their safe value is false.
 const LAUNCHED: [Flag; 2] = [FLAGS[0], FLAGS[1]];
@@ -54,6 +56,8 @@ const JUMP_TIME: Duration = Duration::from_secs(13);
 #[derive(Clone, Copy, Debug)]
 enum Step {
     Share(u64),
+    /// A whole flag, which is merged with the edits since.
+    Put,
     Resume,
     On,
     Off,
@@ -67,20 +71,23 @@ struct Entry {
     /// Each with its earliest time.
     steps: Vec<(Step, u64)>,
     steps_done: usize,
-    /// The flag's JSON, as the last step has left it.
-    seen: Value,
+    /// It has needed no approval.
+    is_harmless: bool,
     is_ramp: bool,
     has_pass: bool,
     is_approved: bool,
     /// Why its next step must not happen, even after a resume.
     void: Option<&'static str>,
-    /// Why its next step must not happen before a resume.
-    held: Option<&'static str>,
+    is_paused: bool,
     resumed_ms: u64,
 }
 
 impl Entry {
     fn is_closing(&self) -> bool {
+        self.is_end() || self.is_harmless && self.time_ms().is_some()
+    }
+
+    fn is_end(&self) -> bool {
         matches!(self.steps[self.steps_done].0, Step::Off)
     }
 
@@ -103,7 +110,6 @@ struct Run {
     first_version: u64,
     /// In the order of the stages.
     regions: Vec<Exposed>,
-    ahead_ms: i64,
 }
 
 /// Runs last on the cluster that another model test has prepared, because it moves the clocks.
@@ -129,7 +135,6 @@ pub(super) async fn run(
         first_version: newest.release.version,
         random: Random(plan.seed),
         entries: BTreeMap::new(),
-        ahead_ms: 0,
         plan,
         calls,
         orders,
@@ -148,22 +153,15 @@ pub(super) async fn run(
 
 impl Run {
     async fn step(&mut self) -> Result<()> {
-        // A flag with a queued change refuses a second one, so the other flag is more likely.
-        let is_queued = |flag: &Flag| self.entries.values().any(|entry| entry.flag == *flag);
-        let free = LAUNCHED.into_iter().find(|flag| !is_queued(flag));
-        let any = LAUNCHED[self.random.below(LAUNCHED.len())];
-        let flag = if self.random.one_in(2) { any } else { free.unwrap_or(any) };
+        let flag = LAUNCHED[self.random.below(LAUNCHED.len())];
         let by = OPERATORS[self.random.below(2)];
         let is_staged = self.calls.stage().await?.is_some();
         if is_staged && self.random.one_in(8) {
             self.send(by, What::Abort(v2::Abort::default()), options_with(Pace::Usual)).await?;
-            self.hold_soon("an abort");
             // It may bring back users whom its rollout was taking out.
             self.regions[0] = self.regions.iter().flatten().copied().collect();
         } else if is_staged && !self.random.one_in(4) {
-            for stage in self.calls.stage().await?.into_iter().flat_map(|first| first..=STAGES) {
-                self.calls.advance(stage).await?;
-            }
+            self.calls.finish_rollout().await?;
         } else {
             match self.random.below(20) {
                 0..3 => self.act_alone(by, flag).await?,
@@ -172,6 +170,7 @@ impl Run {
                 8..12 => self.approve().await?,
                 12..15 => self.pass().await?,
                 15 | 16 => self.move_clocks().await,
+                17 if self.random.one_in(3) => self.pause_queue().await?,
                 17 => self.resume_queue().await?,
                 18 => self.orders.borrow_mut().push(Order::CrashLeader),
                 _ => self.calls.move_leader(nodes::id(self.random.below(self.plan.nodes()))).await,
@@ -182,6 +181,12 @@ impl Run {
 
     /// Tries one of the ways around an approval.
     async fn act_alone(&mut self, by: &str, flag: Flag) -> Result<()> {
+        for (number, _) in self.entries.iter().filter(|(_, entry)| entry.is_closing()) {
+            let mut selection = v2::Selection::default();
+            selection.objects = vec![number.to_string()];
+            let removal = self.calls.amend_as(by, Amendment::RemoveQueued(selection)).await;
+            ensure!(removal.is_err(), "{by} removes the closing step of {number}");
+        }
         let share = self.share();
         let version = self.random.within(self.first_version..self.newest.release.version + 1);
         let mut rollback = v2::Rollback::default();
@@ -209,7 +214,6 @@ impl Run {
         let is_disabling = matches!(&what, What::Objects(it) if it.changes.iter().any(|it| it.change == Some(object_change::Change::Enabled(false))));
         let pace = if self.random.one_in(2) && !is_rollback { Pace::Now } else { Pace::Usual };
         match self.send(by, what, options_with(pace)).await {
-            Ok(answer) if is_rollback && answer.effect() == Effect::Released => self.hold_soon("a rollback"),
             Err(Error::Refused { reason, .. }) if reason == reason::APPROVAL_NEEDED => {
                 ensure!(!is_disabling, "disabling a flag needs an approval");
                 self.count("refused without an approval");
@@ -226,12 +230,7 @@ impl Run {
             .await
             .context("a stop is refused")?;
         ensure!(answer.effect() != Effect::Queued, "a stop is queued");
-        for entry in self.entries.values_mut().filter(|it| it.flag == flag && !it.is_closing()) {
-            entry.void = Some("a stop of its flag");
-        }
-        if answer.effect() == Effect::Released {
-            self.hold_soon("a stop");
-        }
+        self.take_back(flag, "a stop of its flag");
         let served = self.calls.served().await?;
         for config in served {
             ensure!(
@@ -250,7 +249,10 @@ impl Run {
         let is_stopped = self.json(flag).get("meridianStop").is_some();
         let (what, steps) = match self.random.below(4) {
             0..3 if is_stopped => (stop_or_resume(flag, true), vec![(Step::Resume, timing.not_before_ms)]),
-            0 => (put(self.format, &[flag.name], share), vec![(Step::Share(share), timing.not_before_ms)]),
+            0 if self.random.one_in(2) => {
+                (put(self.format, &[flag.name], share), vec![(Step::Put, timing.not_before_ms)])
+            }
+            0 => (adjust(flag.name, &set_share(share)), vec![(Step::Share(share), timing.not_before_ms)]),
             1 => {
                 timing.until_ms = timing.not_before_ms.max(now_ms()) + 85 * MINUTE_MS;
                 let steps = vec![(Step::On, timing.not_before_ms), (Step::Off, timing.until_ms)];
@@ -260,13 +262,11 @@ impl Run {
                 let shares = [40, 60, 80];
                 let mut ramp = v2::Ramp::default();
                 ramp.shares = [0].into_iter().chain(shares).map(|share| share as f64).collect();
-                let adjustment =
-                    |share: &u64| json!({"set_share": {"number": 1, "share": share}}).to_string().into();
-                ramp.adjustments = shares[1..].iter().map(adjustment).collect();
+                ramp.adjustments = shares[1..].iter().map(|it| set_share(*it).to_string().into()).collect();
                 (ramp.bake_ms, ramp.check) = (1_000, "errors".into());
                 (timing.not_before_ms, timing.ramp) = (0, Some(ramp));
                 (
-                    put(self.format, &[flag.name], shares[0]),
+                    adjust(flag.name, &set_share(shares[0])),
                     shares.map(|share| (Step::Share(share), 0)).to_vec(),
                 )
             }
@@ -276,7 +276,7 @@ impl Run {
         options.timing = Some(timing);
         let queued = match self.send(by, what, options).await {
             Ok(answer) => answer.queued.and_then(|queued| queued.change),
-            Err(Error::Refused { .. }) => None,
+            Err(Error::Refused { .. } | Error::Invalid { .. }) => None,
             Err(error) => return Err(error.into()),
         };
         // A change that only waits for a rollout has needed no approval, so it must expose nobody.
@@ -286,12 +286,12 @@ impl Run {
                 by,
                 steps,
                 steps_done: 0,
-                seen: self.json(flag),
+                is_harmless: change.wait() != Wait::Approval,
                 is_ramp,
                 has_pass: false,
                 is_approved: false,
                 void: None,
-                held: None,
+                is_paused: false,
                 resumed_ms: 0,
             };
             self.entries.insert(change.number, entry);
@@ -300,7 +300,9 @@ impl Run {
     }
 
     async fn approve(&mut self) -> Result<()> {
-        let Some((number, entry)) = self.entries.iter_mut().find(|(_, entry)| !entry.is_approved) else {
+        let Some((number, entry)) =
+            self.entries.iter_mut().find(|(_, entry)| !entry.is_approved && !entry.is_harmless)
+        else {
             return Ok(());
         };
         for by in [entry.by, OPERATORS[0], OPERATORS[1]] {
@@ -332,17 +334,19 @@ impl Run {
     async fn move_clocks(&mut self) {
         let jump_ms = if self.random.one_in(4) { 200 } else { 40 } * MINUTE_MS;
         self.note(format!("  the clocks jump by {} min", jump_ms / MINUTE_MS));
-        self.ahead_ms += jump_ms as i64;
-        for host in (0..self.plan.nodes()).chain([self.plan.host_of_applications(0)]) {
-            machine::set_wall_clock(host, self.ahead_ms);
-        }
         self.entries.values_mut().for_each(|entry| entry.has_pass = false);
-        sleep(JUMP_TIME).await;
+        jump(&self.plan, jump_ms).await;
+    }
+
+    async fn pause_queue(&mut self) -> Result<()> {
+        self.note("  the queue is paused".to_owned());
+        self.entries.values_mut().for_each(|entry| entry.is_paused = !entry.is_closing());
+        self.calls.amend(Amendment::PauseQueue(true)).await
     }
 
     async fn resume_queue(&mut self) -> Result<()> {
         self.note("  the queue is resumed".to_owned());
-        self.entries.values_mut().for_each(|entry| (entry.held, entry.resumed_ms) = (None, now_ms()));
+        self.entries.values_mut().for_each(|entry| (entry.is_paused, entry.resumed_ms) = (false, now_ms()));
         self.calls.resume_queue().await
     }
 
@@ -354,21 +358,22 @@ impl Run {
         self.calls = Calls::in_environment(&self.plan, ENVIRONMENT)?;
         self.calls.reconcile(None).await?;
         sleep(SETTLE).await;
-        let queue = self.calls.details().await?.queue;
+        let v2::Environment { queue, dropped, .. } = self.calls.details().await?;
         for (number, _) in self.entries.iter().filter(|(_, entry)| !entry.is_closing()) {
             let change = queue.iter().find(|change| change.number == *number);
             let waits = change.is_some_and(|change| change.is_paused && change.approved_by.is_empty());
-            ensure!(waits, "after a restore, change {number} is {change:?}");
+            ensure!(
+                waits,
+                "after a restore, change {number} is {change:?}, and these are dropped: {dropped:?}"
+            );
         }
         Ok(())
     }
 
-    fn hold_soon(&mut self, why: &'static str) {
-        let is_soon = |entry: &Entry| entry.time_ms().is_some_and(|time_ms| time_ms < now_ms() + HOUR_MS);
-        self.entries
-            .values_mut()
-            .filter(|entry| !entry.is_closing() && is_soon(entry))
-            .for_each(|entry| entry.held = Some(why));
+    fn take_back(&mut self, flag: Flag, why: &'static str) {
+        let launches =
+            self.entries.values_mut().filter(|it| it.flag == flag && !it.is_harmless && !it.is_end());
+        launches.for_each(|entry| entry.void = Some(why));
     }
 
     /// Judges what happens until no step is due.
@@ -376,29 +381,25 @@ impl Run {
         for _ in 0..20 {
             sleep(SETTLE).await;
             let is_staged = self.calls.stage().await?.is_some();
-            let Some(environment) = self.look().await? else { continue };
+            let environment = self.look().await?;
             let is_due = |change: &v2::QueuedChange| {
                 change.wait() == Wait::Unspecified && !is_staged
                     || change.wait() == Wait::Time && change.wait_ends_ms < now_ms()
             };
-            if !environment.queue.iter().any(is_due) {
+            let closes = |entry: &Entry| entry.is_closing() && entry.time_ms() < Some(now_ms());
+            if !environment.queue.iter().any(is_due) && !self.entries.values().any(closes) {
                 return Ok(());
             }
         }
         bail!("a step that is due does not happen")
     }
 
-    /// `None` if a step has happened meanwhile.
-    async fn look(&mut self) -> Result<Option<v2::Environment>> {
-        let mut served = self.calls.served().await?;
-        let environment = self.calls.details().await?;
-        if self.calls.served().await?[0].release.version != served[0].release.version {
-            return Ok(None);
-        }
+    async fn look(&mut self) -> Result<v2::Environment> {
+        let (mut served, environment) = self.calls.served_with_details().await?;
         let regions: Vec<_> =
             served.iter().map(|it| self.exposure.of(&it.document)).collect::<Result<_>>()?;
         let before = std::mem::replace(&mut self.regions, regions);
-        self.newest = served.remove(0);
+        let version = std::mem::replace(&mut self.newest, served.remove(0)).release.version;
         let counts: Vec<_> = self.regions.iter().map(Exposed::len).collect();
         let waits: Vec<_> =
             environment.queue.iter().map(|it| (it.number, it.steps_done, it.wait())).collect();
@@ -407,6 +408,8 @@ impl Run {
             self.newest.release.version
         ));
 
+        // After two releases, the flags do not show what either has done.
+        let is_alone = self.newest.release.version <= version + 1;
         let mut launched = Vec::new();
         for (number, mut entry) in std::mem::take(&mut self.entries) {
             let queued = environment.queue.iter().find(|it| it.number == number);
@@ -414,7 +417,8 @@ impl Run {
             let steps_done = queued.or(dropped).map_or(entry.steps.len(), |it| it.steps_done as usize);
             ensure!(steps_done >= entry.steps_done, "change {number} goes back");
             while entry.steps_done < steps_done {
-                self.take_step(&mut entry).with_context(|| format!("change {number}: {entry:?}"))?;
+                self.take_step(&mut entry, is_alone)
+                    .with_context(|| format!("change {number}: {entry:?}"))?;
                 launched.extend(entry.is_approved.then_some(entry.flag.name));
             }
             if let Some(change) = queued.or(dropped) {
@@ -422,17 +426,13 @@ impl Run {
                     !change.why.is_empty() || dropped.is_none() && !change.is_paused,
                     "change {number} halts in silence"
                 );
-                ensure!(
-                    !entry.is_closing() || dropped.is_none() && !change.is_paused,
-                    "the closing step of {number} halts"
-                );
+                ensure!(!entry.is_end() || dropped.is_none(), "the end of {number} is dropped");
             }
-            if queued.is_some() {
-                let is_changed = !entry.is_closing() && self.json(entry.flag) != entry.seen;
-                ensure!(
-                    !is_changed && entry.void.is_none(),
-                    "change {number} outlasts a change of its flag: {entry:?}"
-                );
+            if let Some(change) = queued {
+                let is_late = entry.time_ms().is_some_and(|time_ms| time_ms + HOUR_MS < now_ms());
+                let may_pause = !entry.is_closing() && (entry.is_paused || is_late);
+                ensure!(may_pause || !change.is_paused, "change {number} is paused, because {}", change.why);
+                ensure!(entry.void.is_none(), "change {number} outlasts the retreat of its flag: {entry:?}");
                 self.entries.insert(number, entry);
             } else if dropped.is_some() {
                 self.count("dropped changes");
@@ -443,12 +443,12 @@ impl Run {
                 new.difference(old).find(|user| !launched.contains(&user.0) && !before[0].contains(user));
             ensure!(wrong.is_none(), "stage {stage} exposes {wrong:?} without an approval");
         }
-        Ok(Some(environment))
+        Ok(environment)
     }
 
-    fn take_step(&mut self, entry: &mut Entry) -> Result<()> {
+    fn take_step(&mut self, entry: &mut Entry, is_alone: bool) -> Result<()> {
         self.count("steps of the queue");
-        if let Some(why) = entry.void.or(entry.held) {
+        if let Some(why) = entry.void.or(entry.is_paused.then_some("a pause")) {
             bail!("a step follows {why}");
         }
         if let Some(time_ms) = entry.time_ms() {
@@ -463,35 +463,46 @@ impl Run {
         let exposed = of_flag(&self.regions[0]);
         match entry.steps[entry.steps_done].0 {
             // A stopped or disabled flag exposes nobody.
-            Step::Share(share) if exposed > 0 => {
+            Step::Share(share) if exposed > 0 && is_alone => {
                 let asked = self.exposure.of(content(self.format, [share; 2]).as_bytes())?;
-                ensure!(exposed == of_flag(&asked), "a step exposes {exposed} users instead of {share} %");
+                // A ramp leaves a share alone that a colleague has raised above its step.
+                let fits = exposed == of_flag(&asked) || entry.is_ramp && exposed > of_flag(&asked);
+                ensure!(fits, "a step exposes {exposed} users instead of {share} %");
             }
-            Step::Off => ensure!(exposed == 0, "the closing step leaves users exposed"),
-            Step::Share(_) | Step::Resume | Step::On => {}
+            Step::Off => {
+                // Another sale may have begun its rollout since.
+                let mut closed = self.regions.iter().skip(usize::from(!is_alone));
+                ensure!(closed.all(|it| of_flag(it) == 0), "the closing step leaves users exposed");
+            }
+            Step::Share(_) | Step::Put | Step::Resume | Step::On => {}
         }
-        entry.seen = self.json(entry.flag);
         entry.steps_done += 1;
         Ok(())
     }
 
-    async fn send(&self, by: &str, what: What, mut options: v2::Options) -> Result<v2::WriteResponse, Error> {
+    /// A write that leaves a flag fewer users has taken it back.
+    async fn send(&mut self, by: &str, what: What, options: v2::Options) -> Result<v2::WriteResponse, Error> {
         self.note(format!("  {by}: {what:?} {:?} {:?}", options.pace, options.timing));
-        options.reason = "simulated".into();
-        options.again = matches!(what, What::Document(_) | What::Objects(_));
-        if matches!(what, What::Document(_)) {
-            // The publisher knows of all edits, so their pins refuse no document.
-            options.based_on = u64::MAX;
+        let answer = self
+            .calls
+            .request(by, what, options)
+            .await
+            .inspect_err(|error| self.note(format!("  {error}")))?;
+        if let Ok(served) = self.calls.served().await
+            && served[0].release.version == answer.newest_version
+            && let Ok(exposed) = self.exposure.of(&served[0].document)
+        {
+            for flag in LAUNCHED {
+                if self.regions[0].difference(&exposed).any(|(name, _)| *name == flag.name) {
+                    self.take_back(flag, "a retreat of its flag");
+                }
+            }
         }
-        let mut request = v2::WriteRequest::default();
-        (request.request_id, request.options, request.what) = (new_id(), Some(options), Some(what));
-        self.calls.send(by, request).await.inspect_err(|error| self.note(format!("  {error}")))
+        Ok(answer)
     }
 
     fn change(&self, flag: Flag, change: object_change::Change) -> What {
-        let mut objects = v2::Objects::default();
-        objects.changes = vec![ObjectChange { id: flags::id(self.format, flag.name), change: Some(change) }];
-        What::Objects(objects)
+        shop::change(&flags::id(self.format, flag.name), change)
     }
 
     fn json(&self, flag: Flag) -> Value {
@@ -509,6 +520,18 @@ impl Run {
     fn count(&self, what: &'static str) {
         self.journal.borrow_mut().count(what);
     }
+}
+
+/// Moves all clocks ahead, and waits until the cluster has followed.
+pub(super) async fn jump(plan: &Plan, jump_ms: u64) {
+    for host in (0..plan.nodes()).chain([plan.host_of_applications(0)]) {
+        machine::move_wall_clock(host, jump_ms);
+    }
+    sleep(JUMP_TIME).await;
+}
+
+fn set_share(share: u64) -> Value {
+    json!({"set_share": {"number": 1, "share": share}})
 }
 
 fn document(format: Format, shares: [u64; 2]) -> What {

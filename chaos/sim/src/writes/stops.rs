@@ -446,6 +446,7 @@ impl Run {
 
     async fn check_resumes(&mut self, served: &[Config], is_running: bool) -> Result<()> {
         let stopped = self.calls.stopped().await?;
+        let queue = self.calls.details().await?.queue;
         let newest = &served[0];
         // No region serves the settled document in the last stage.
         let settled = served.last().filter(|last| !is_running || last.release.version != self.version);
@@ -479,6 +480,8 @@ impl Run {
                 );
             }
             unstopped.follow(form(newest), settled.map(form));
+            // A harmless change outlasts a stop.
+            unstopped.is_lost = queue.iter().any(|it| it.ids.contains(&flags::id(self.format, flag.name)));
         }
         Ok(())
     }

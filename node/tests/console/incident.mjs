@@ -125,6 +125,5 @@ async function undo({ page, cluster, meridian, step, control, press, sees, inspe
   assert.deepEqual([flags.pay, flags.tips], [flag(10), flag(10)]);
 
   step("the change of another flag goes ahead after the abort");
-  await press("Pending", "link");
-  await sees("bank/live, version 4");
+  await control("link", "Rollout of version 4").waitFor();
 }

@@ -2,6 +2,7 @@
 
 use serde_json::{Value, json};
 
+use super::schedules::in_seconds;
 use super::support::{Fixture, Process, Team, file, until};
 
 /// Version 2, with the price 11, is in its first stage.
@@ -128,6 +129,22 @@ fn abort_drops_the_changes_of_its_flags_and_lets_the_others_go_on() {
     assert!(outcome.stdout.contains("queue-dropped"), "{outcome:#?}");
     assert_eq!(team.served()["shop"], json!({"price": 10, "title": 1}));
     assert_eq!(team.served()["banner"]["enabled"], true);
+}
+
+#[test]
+fn abort_leaves_the_queued_resume_of_another_flag() {
+    let at = Fixture::empty("queue-stopped");
+    for line in [
+        "flag create ENV cart --format flagd --share 50",
+        "flag stop ENV cart",
+        &format!("flag resume ENV cart --at {}", in_seconds(3_600)),
+        "rollout use ENV slow",
+        "flag create ENV other",
+        "rollout abort ENV --reason INC-1",
+    ] {
+        at.run(line).ok();
+    }
+    assert_eq!(at.admin.json("queue list ENV")["queue"].as_array().unwrap().len(), 1);
 }
 
 #[test]

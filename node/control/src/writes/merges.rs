@@ -19,13 +19,11 @@ use meridian_model::{Release, Shown, Version};
 use super::draft::Edited;
 use super::faults::refuse_unreadable_values;
 use super::proposal::Attempt;
+use super::receipt::MAX_WARNINGS;
 use super::request::{Reading, Side};
 use super::resolve::resolve;
 use super::since::{Since, not_kept};
 use super::{Conflict, NamedChange, WriteError};
-
-/// Further objects get no warning of their own, so that the receipt stays small.
-const MAX_WARNINGS: usize = 100;
 
 /// The changes of a write, as they apply to the newest document.
 pub(super) struct OnNewest {

@@ -150,11 +150,17 @@ impl Attempt<'_> {
 
     /// For a document that the write has made or met. `None` if it has no index.
     pub(super) async fn forms_of(&self, document: &Document) -> Result<Option<Forms>, WriteError> {
-        let served = self.documents.index(document).await?.ok();
-        Ok(served.map(|served| Forms {
-            authored: self.documents.authored(document).unwrap_or(served.clone()),
-            served,
-        }))
+        let (directory, at) = (self.directory, &self.write.at);
+        let Ok(served) = self.documents.index(document).await? else { return Ok(None) };
+        if let Some(authored) = self.documents.authored(document) {
+            return Ok(Some(Forms { authored, served }));
+        }
+        // A reconciliation serves a stored document again, with its stops.
+        let mut current = directory.release(at, directory.head(at)).into_iter().chain(directory.settled(at));
+        match current.find(|release| release.digest == document.digest) {
+            Some(release) => self.pins().forms(release).await.map(Some),
+            None => Ok(Some(Forms::plain(served))),
+        }
     }
 
     /// The release that a write would make.

@@ -16,6 +16,9 @@ use meridian_proto::admin_v2::Consequence;
 use super::draft::Edited;
 use super::{Kind, Objection, Route, SyncStatus};
 
+/// Further objects get no warning of their own, so that the receipt stays small.
+pub(super) const MAX_WARNINGS: usize = 100;
+
 pub(crate) struct Receipt {
     pub(crate) effect: Effect,
     /// The pipeline sets both. A mirror's write and a repeated request have no route.

@@ -12,9 +12,9 @@ use meridian_model::Shown;
 use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::{Intent, ObjectChange};
 
-use super::stops::MAX_WARNINGS;
 use crate::writes::draft::Derived;
 use crate::writes::proposal::Attempt;
+use crate::writes::receipt::MAX_WARNINGS;
 use crate::writes::wording::as_argument;
 use crate::writes::{NamedChange, WriteError};
 

@@ -19,12 +19,10 @@ use meridian_model::{EnvironmentRef, Shown};
 use crate::writes::draft::Derived;
 use crate::writes::draft::{Draft, Edited};
 use crate::writes::proposal::Attempt;
+use crate::writes::receipt::MAX_WARNINGS;
 use crate::writes::route::{Stages, route};
 use crate::writes::wording::as_argument;
 use crate::writes::{Author, Conflict, Kind, NamedChange, Options, Receipt, Route, WriteError, approvals};
-
-/// Further flags get no warning of their own, so that the receipt stays small.
-pub(super) const MAX_WARNINGS: usize = 100;
 
 /// What the rule means for one write.
 pub(super) struct StopRules {

@@ -72,6 +72,7 @@ const FEATURES: &[Feature] = &[
     (9, "a schema", |it| it.environments().any(|(at, _)| it.schemas(at).next().is_some())),
     (9, "a closing step", |it| has_queued(it, |change| change.plan.is_closing())),
     (9, "a dropped change", |it| it.environments().any(|(at, _)| it.dropped(at).next().is_some())),
+    (10, "a queued instruction", |it| has_queued(it, |change| change.basis.is_some())),
 ];
 
 fn has_queued(directory: &Directory, applies: fn(&QueuedChange) -> bool) -> bool {

@@ -218,18 +218,20 @@ class Sequence:
 
     def possible(self, flag, sentences, user):
         """The values that the sentences leave for a user. Percentages by two units select their users independently."""
-        values = set()
+        values, default = set(), json.dumps(value_of(flag, flag["otherwise"]))
         for holds, parts, goes_on in map(self.reader().rule, sentences):
             if holds(self.flat(user)):
                 values |= {value for share, value in parts if share > 0}
                 is_whole = sum(share for share, _ in parts) == 100
                 # A split by company gives the default to a user without one.
                 may_lack_unit = "company" not in user and (self.format == "unleash" or len(parts) > 1)
-                if is_whole and not may_lack_unit:
+                if may_lack_unit:
+                    values.add(default)
+                elif is_whole:
                     return values
                 if not goes_on and not is_whole:
                     break
-        return values | {json.dumps(value_of(flag, flag["otherwise"]))}
+        return values | {default}
 
     def create(self):
         node, name = self.matrix.node, self.environment.name

@@ -251,10 +251,14 @@ async fn queue_is_bounded_and_drops_the_changes_of_a_revoked_token() {
         node.write(token, request(put, |options| options.set_when_busy(WhenBusy::Queue))).await
     };
     let mut tickets = vec![queue(ON_CALL, 0).await.unwrap().queued.unwrap().ticket];
+    let other = change("entry/k0", Change::Put("2".into()));
     assert_refused(
-        &queue(OPERATOR, 0).await.unwrap_err(),
+        &node
+            .write(OPERATOR, request(other, |options| options.set_when_busy(WhenBusy::Queue)))
+            .await
+            .unwrap_err(),
         Code::FailedPrecondition,
-        "has a change in the queue",
+        "conflicts with this one in the queue",
     );
     for n in 1..MAX_QUEUED_CHANGES {
         tickets.push(queue(OPERATOR, n).await.unwrap().queued.unwrap().ticket);

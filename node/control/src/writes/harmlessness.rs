@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use meridian_flags::harmless::{self, Harmless};
+use meridian_flags::harmless::Harmless;
 use meridian_flags::objects::Id;
 use meridian_flags::pins::Forms;
 use meridian_model::Mutation;
@@ -40,7 +40,7 @@ pub(super) async fn of_proposal(
     let approved: Vec<_> = approved.map(|(number, change)| (number, change.clone())).collect();
     let compared = replacements.clone();
     let as_they_are = move || {
-        let effects: Option<Vec<_>> = compared.iter().map(|[old, new]| of_forms(old, new)).collect();
+        let effects: Option<Vec<_>> = compared.iter().map(|[old, new]| old.prove_harmless(new)).collect();
         let effect = effects.and_then(|effects| effects.into_iter().max());
         Ok(effect.map(|effect| (effect, related(&compared, &approved))))
     };
@@ -59,13 +59,6 @@ pub(super) async fn of_proposal(
         Ok(holds.then_some(effect))
     };
     attempt.documents.run(with_changes_made).await
-}
-
-/// Compares what is served, and what a later resume would serve. This blocks.
-pub(super) fn of_forms(old: &Forms, new: &Forms) -> Option<Harmless> {
-    let served = harmless::prove(&old.served, &new.served)?;
-    let has_no_stops = [old, new].iter().all(|it| Arc::ptr_eq(&it.authored, &it.served));
-    Some(if has_no_stops { served } else { served.max(harmless::prove(&old.authored, &new.authored)?) })
 }
 
 /// Empty if a document cannot be compared.
@@ -136,7 +129,7 @@ fn holds_after([mut old, mut new]: Replacement, queued: &[Steps]) -> bool {
         if on_old[position].due_ms().is_some() {
             old = on_old[position].take(&old).unwrap_or(old);
         }
-        if of_forms(&old, &new).is_none() {
+        if old.prove_harmless(&new).is_none() {
             return false;
         }
     }

@@ -18,7 +18,6 @@ use meridian_model::pin::{Numbered, Pin};
 use meridian_model::queue::{Edit, EditKind, Intent, ObjectChange, QueuedChange};
 use meridian_model::{Release, Version};
 
-use super::harmlessness::of_forms;
 use super::merges;
 use super::proposal::Attempt;
 use super::request::old_versions;
@@ -250,8 +249,9 @@ pub(super) fn forecast(mut all: Vec<Steps>, mut document: Forms, until_ms: u64) 
     while let Some(position) = first_due(&all).filter(|it| all[*it].due_ms <= Some(until_ms)) {
         let must_be_harmless = all[position].change.is_harmless();
         let made = all[position].take(&document).ok();
-        document =
-            made.filter(|new| !must_be_harmless || of_forms(&document, new).is_some()).unwrap_or(document);
+        document = made
+            .filter(|new| !must_be_harmless || document.prove_harmless(new).is_some())
+            .unwrap_or(document);
     }
     document
 }

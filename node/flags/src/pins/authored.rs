@@ -11,6 +11,7 @@ use meridian_model::published::Published;
 
 use super::{held, stop_of};
 use crate::edits::{self, Change};
+use crate::harmless::{Harmless, prove};
 use crate::objects::{Id, Index, ObjectError};
 use crate::stops::{Resumption, has_stop_record};
 
@@ -33,6 +34,13 @@ impl Forms {
 
     pub fn new(served: Arc<Index>, hidden: &Hidden) -> Result<Self, ObjectError> {
         Ok(Self { authored: authored(&served, hidden)?, served })
+    }
+
+    /// [Proves](prove) a change harmless for what is served, and for what a later resume would serve. This blocks.
+    pub fn prove_harmless(&self, new: &Self) -> Option<Harmless> {
+        let served = prove(&self.served, &new.served)?;
+        let has_no_stops = [self, new].iter().all(|it| Arc::ptr_eq(&it.authored, &it.served));
+        Some(if has_no_stops { served } else { served.max(prove(&self.authored, &new.authored)?) })
     }
 }
 

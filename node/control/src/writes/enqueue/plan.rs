@@ -76,7 +76,7 @@ pub(super) async fn complete(
     let try_steps = move || {
         let before = forecast(earlier, newest, start_ms);
         let after = steps.each(&before).map_err(|error| last.map_or(error, WriteError::from))?;
-        let effect = harmlessness::of_forms(&before, &after[0]);
+        let effect = before.prove_harmless(&after[0]);
         let documents: Vec<_> = [before].into_iter().chain(after).map(|it| it.authored).collect();
         Ok((effect, documents.windows(2).all(|it| harmless::prove(&it[0], &it[1]) == Some(Harmless::Same))))
     };

@@ -4,6 +4,7 @@ use std::fs;
 
 use serde_json::json;
 
+use super::schedules::in_seconds;
 use super::support::{
     CommandOutput, Fixture, ManualCluster, Process, Team, file, http_post_with, meridian, meridian_with,
     until,
@@ -62,7 +63,7 @@ fn deletion_waits_for_a_rollout_and_pauses_the_queue() {
     let team = Team::staged("closing");
     team.ann.run("env delete ENV").fails(6, &["admin"]);
     team.ann.publish(11, 1, "").ok();
-    team.bob.run("flag disable ENV cart --queue").ok();
+    team.bob.run(&format!("flag enable ENV banner --at {}", in_seconds(3_600))).ok();
     team.admin
         .run("env delete ENV --force --reason now")
         .fails(4, &["`meridian rollout abort closing/live --reason TEXT`"]);

@@ -357,7 +357,6 @@ fn stop_outlasts_abort_rollback_and_apply() {
     at.run("flag stop ENV checkout --now --reason INC-1").says(&["flag/checkout is stopped in all regions"]);
     at.run("rollout abort ENV --reason wrong").ok();
     assert!(is_stopped());
-    at.run("queue resume ENV").ok();
     until("the queued flag is there", || at.served()["flags"]["young"].is_object());
     at.finish_rollout();
     at.run("rollback ENV --to 1").says(&["all users still get false", "stopped flag/checkout"]);

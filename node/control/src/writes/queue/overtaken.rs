@@ -256,8 +256,12 @@ impl Overtaking {
     /// The fate that needs no trial of the change.
     fn plain_fate(&self, change: &QueuedChange) -> Option<Fate> {
         let (old, new) = (&*self.old.authored, &*self.new.authored);
+        // The abort of a resume changes only what is served.
+        let differs = |id: &Id| {
+            differs_in_value(old, new, id) || differs_in_value(&self.old.served, &self.new.served, id)
+        };
         let taken_back = |id: &Id| match id.clone() {
-            id if self.is_rollback => differs_in_value(old, new, &id).then_some(Fate::RolledBack(id)),
+            id if self.is_rollback => differs(&id).then_some(Fate::RolledBack(id)),
             id if lowers_share(old, new, &id) => Some(Fate::Lowered(id)),
             id => takes_back(old, new, &id).then_some(Fate::SwitchedOff(id)),
         };

@@ -71,6 +71,7 @@ breaks "credentials through a forged request" region region/readers.tf '"require
 breaks "a learner that counts before it has joined" region region/readers.tf '"ABANDON"' '"CONTINUE"'
 breaks "an edge with a token for nodes" region region/access.tf '{ edge = var.edges.token_secret_arn }' '{ edge = var.join_token_secret_arn }'
 breaks "clients at nodes that are not ready" region region/balancer.tf '/readyz' '/livez'
+breaks "clients at dead machines while there is no majority" region region/balancer.tf '/readyz' '/healthz'
 breaks "a silent region that raises no alarm" region region/alarms.tf 'minutes = 2, silence = "breaching"' 'minutes = 2, silence = "notBreaching"'
 breaks "a right for everything" region region/access.tf '"secretsmanager:GetSecretValue"' '"secretsmanager:*"'
 breaks "no shell" region region/network.tf '["ssmmessages"]' '[]'

@@ -89,9 +89,8 @@ resource "aws_route53_record" "ready" {
     weight = each.value.region == each.value.chosen ? 1 : 0
   }
   alias {
-    name    = var.regions[each.value.region].dns_name
-    zone_id = var.regions[each.value.region].zone_id
-    # A load balancer counts as unhealthy while its targets are stale, which must not take a ready region out of this fallback.
-    evaluate_target_health = false
+    name                   = var.regions[each.value.region].dns_name
+    zone_id                = var.regions[each.value.region].zone_id
+    evaluate_target_health = true
   }
 }

@@ -36,7 +36,7 @@ resource "aws_cloudwatch_event_rule" "refresh_failed" {
 
 locals {
   region_dimensions = { Cluster = var.cluster_id, Region = var.region }
-  clients_served    = { LoadBalancer = aws_lb.this.arn_suffix, TargetGroup = aws_lb_target_group.ready.arn_suffix }
+  clients_served    = { LoadBalancer = aws_lb.this.arn_suffix, TargetGroup = aws_lb_target_group.this["grpc"].arn_suffix }
 
   alarms = {
     nobody-serves = {

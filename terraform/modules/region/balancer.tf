@@ -1,4 +1,4 @@
-# The door for clients: TLS with a certificate that they trust, and behind it TLS again, to the nodes that are current.
+# The door for clients: TLS with a certificate that they trust, and behind it TLS again, to the nodes that are ready.
 
 locals {
   listeners = {
@@ -48,12 +48,12 @@ resource "aws_lb_target_group" "this" {
     unhealthy_draining_interval             = ceil(try(var.settings.drain.window_ms, 10000) / 1000) + 20
   }
 
-  # While no target is current, as without a majority, AWS sends clients to all of them.
+  # Not /healthz: without a majority all targets would fail it, and AWS then sends clients to all of them, even to dead ones.
   # The admin port answers, because clients can use up the connections of the HTTP port.
   health_check {
     protocol            = "HTTPS"
     port                = local.ports.admin
-    path                = "/healthz"
+    path                = "/readyz"
     matcher             = "200"
     interval            = 5
     timeout             = 3
@@ -75,39 +75,5 @@ resource "aws_lb_listener" "this" {
   default_action {
     type             = "forward"
     target_group_arn = aws_lb_target_group.this[each.key].arn
-  }
-}
-
-# Counts the targets that are ready, current or not, for the alarms and for DNS. It carries no client.
-resource "aws_lb_target_group" "ready" {
-  name                 = "${var.cluster_id}-up"
-  vpc_id               = local.vpc_id
-  port                 = local.ports.http
-  protocol             = "TCP"
-  deregistration_delay = 0
-  tags                 = local.tags
-
-  health_check {
-    protocol            = "HTTPS"
-    port                = local.ports.admin
-    path                = "/readyz"
-    matcher             = "200"
-    interval            = 5
-    timeout             = 3
-    healthy_threshold   = 2
-    unhealthy_threshold = 2
-  }
-}
-
-# AWS checks only a group that has a listener. The firewall keeps this port closed.
-resource "aws_lb_listener" "ready" {
-  load_balancer_arn = aws_lb.this.arn
-  port              = local.ports.admin
-  protocol          = "TCP"
-  tags              = local.tags
-
-  default_action {
-    type             = "forward"
-    target_group_arn = aws_lb_target_group.ready.arn
   }
 }

@@ -8,7 +8,7 @@ module "configuration" {
   edge_regions          = [var.region]
   operator_token_sha256 = var.operator_token_sha256
   join_token_sha256     = var.join_token_sha256
-  # With the short bound, the load balancer passes over a stale learner or edge before that lets its clients go.
+  # The load balancer keeps a stale learner or edge, so the short bound makes that let its clients go sooner.
   settings = merge({ freshness = { bound_ms = 8000 } }, var.settings, {
     backup = merge({ url = "s3://${local.backups}/${var.cluster_id}" }, try(var.settings.backup, {}))
   })

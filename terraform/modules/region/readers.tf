@@ -63,7 +63,7 @@ resource "aws_autoscaling_group" "reader" {
   min_size            = each.value.min
   max_size            = each.value.max
   vpc_zone_identifier = local.node_subnet_ids
-  target_group_arns   = concat([for group in aws_lb_target_group.this : group.arn], [aws_lb_target_group.ready.arn])
+  target_group_arns   = [for group in aws_lb_target_group.this : group.arn]
   # Not "ELB", which would end every drained or lagging node. A machine reports its dead daemon itself.
   health_check_type         = "EC2"
   health_check_grace_period = 300

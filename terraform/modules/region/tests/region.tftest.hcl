@@ -54,8 +54,8 @@ run "a_region" {
     error_message = "clients reach the load balancer alone"
   }
   assert {
-    condition     = alltrue([for group in aws_lb_target_group.this : group.health_check[0].path == "/healthz" && aws_lb_target_group.ready.health_check[0].path == "/readyz" && group.health_check[0].port == "7403" && group.protocol == "TLS"])
-    error_message = "clients are sent to whoever is ready, encrypted"
+    condition     = alltrue([for group in aws_lb_target_group.this : group.health_check[0].path == "/readyz" && group.health_check[0].port == "7403" && group.protocol == "TLS"])
+    error_message = "clients are sent to whoever is ready, encrypted, by a check that also passes without a majority"
   }
   assert {
     condition = alltrue([for group in aws_autoscaling_group.reader :

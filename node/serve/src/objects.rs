@@ -83,8 +83,9 @@ type Indexed = Result<Arc<Index>, TooManyObjects>;
 
 struct Inner {
     indexes: Table<(Format, Digest), Indexed>,
-    /// By the digest of the served document.
-    authored: Table<(Digest, Hidden), Arc<Index>>,
+    /// By the digest of the served document, and the stops that were lifted. Without those, it is the form that a write has
+    /// forced the stops on.
+    authored: Table<(Digest, Option<Hidden>), Arc<Index>>,
     answers: Table<answers::Key, answers::CachedAnswer>,
     /// The latest of each environment, from which the next are made.
     rows: Table<EnvironmentRef, Arc<listing::Rows>>,
@@ -104,7 +105,7 @@ fn charge((_, digest): &(Format, Digest), index: &Indexed) -> Charge {
     Charge { owner: Owner::Document(*digest), kind: Kind::Index, bytes }
 }
 
-fn charge_authored((digest, _): &(Digest, Hidden), index: &Arc<Index>) -> Charge {
+fn charge_authored((digest, _): &(Digest, Option<Hidden>), index: &Arc<Index>) -> Charge {
     Charge { owner: Owner::Document(*digest), kind: Kind::Index, bytes: index.size_bytes() }
 }
 
@@ -208,13 +209,19 @@ impl Objects {
         if hidden.is_empty() {
             return Ok(served.clone());
         }
-        let key = (digest, hidden);
+        let key = (digest, Some(hidden.clone()));
         if let Some(known) = self.0.authored.get(&key) {
             return Ok(known);
         }
-        let index = authored(served, &key.1)?;
+        let index = authored(served, &hidden, self.0.authored.get(&(digest, None)))?;
+        self.0.authored.remove(&(digest, None));
         self.0.authored.insert(key, index.clone());
         Ok(index)
+    }
+
+    /// Keeps what a write has forced the stops on, because the next write will probably get the same by lifting them.
+    pub fn keep_authored(&self, served: &Document, authored: Arc<Index>) {
+        self.0.authored.insert((served.digest, None), authored);
     }
 
     pub fn keep_index(&self, document: &Document, index: Indexed) {

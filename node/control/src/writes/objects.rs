@@ -181,6 +181,9 @@ pub(super) async fn propose_with_lost(
     if options.mode == Mode::Commit {
         for edited in draft.documents() {
             attempt.documents.cache().keep_index(&edited.document, Ok(edited.new.clone()));
+            if !Arc::ptr_eq(&edited.new, &edited.new_authored) {
+                attempt.documents.cache().keep_authored(&edited.document, edited.new_authored.clone());
+            }
         }
     } else {
         receipt.warnings.extend(gap_before(attempt.write, directory, version));

@@ -1,12 +1,13 @@
 //! Looks up the objects of one document by id, and its references in both directions.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashSet};
 use std::ops::Range;
 use std::slice::from_ref;
 use std::sync::OnceLock;
 
 use bytes::Bytes;
+use foldhash::HashMap;
 use meridian_model::bounds::max_derived_bytes;
 use meridian_model::document::Format;
 use meridian_model::ids::Digest;
@@ -85,9 +86,9 @@ impl Index {
         let old_objects = earlier.map(Self::objects).unwrap_or_default();
         let old_rest = earlier.map(|earlier| from_ref(&earlier.rest)).unwrap_or_default();
         let old_references = earlier.map(Self::references).unwrap_or_default();
-        stamps.replace_objects(without_equal_ends(old_objects, &objects, is_same_object));
-        stamps.replace_objects([old_rest, from_ref(&rest)]);
-        stamps.replace_references(without_equal_ends(old_references, &references, Reference::eq));
+        stamps.replace_objects(unequal_objects(old_objects, &objects));
+        stamps.replace_objects(unequal_objects(old_rest, from_ref(&rest)));
+        stamps.replace_references(unequal(old_references, &references, |it| &it.from, Reference::eq));
         /// An entry with its allocations and its share of the tables.
         const ENTRY_BYTES: usize = 128;
         let texts = (stamps.ids().map(|id| 2 * id.len()))
@@ -257,7 +258,7 @@ impl Index {
 
     /// The sorted ids of the objects that only one index has, or that have another digest.
     pub fn differing<'a>(&'a self, other: &'a Self) -> Vec<&'a Id> {
-        let objects = without_equal_ends(&self.objects, &other.objects, is_same_object);
+        let objects = unequal_objects(&self.objects, &other.objects);
         let ids = objects.into_iter().flatten().chain([&self.rest]).map(|object| &object.id);
         ids.filter(|id| self.differs(other, id)).collect::<BTreeSet<_>>().into_iter().collect()
     }
@@ -304,16 +305,33 @@ impl Index {
     }
 }
 
-fn is_same_object(one: &Object, other: &Object) -> bool {
-    one.digest == other.digest && one.id == other.id
+fn unequal_objects<'a>(one: &'a [Object], other: &'a [Object]) -> [Vec<&'a Object>; 2] {
+    unequal(one, other, |it| &it.id, |a, b| a.digest == b.digest && a.id == b.id)
 }
 
-/// What is left of two lists without their common beginning and their common end.
-fn without_equal_ends<'a, T>(one: &'a [T], other: &'a [T], is_same: fn(&T, &T) -> bool) -> [&'a [T]; 2] {
-    let first = one.iter().zip(other).take_while(|(a, b)| is_same(a, b)).count();
-    let [one, other] = [&one[first..], &other[first..]];
-    let last = one.iter().rev().zip(other.iter().rev()).take_while(|(a, b)| is_same(a, b)).count();
-    [one, other].map(|list| &list[..list.len() - last])
+/// What is left of two lists, which are sorted by `key`, without the items that they have in common.
+fn unequal<'a, T>(
+    mut one: &'a [T],
+    mut other: &'a [T],
+    key: impl Fn(&T) -> &Id,
+    is_same: impl Fn(&T, &T) -> bool,
+) -> [Vec<&'a T>; 2] {
+    let [mut only_one, mut only_other] = [Vec::new(), Vec::new()];
+    while let (Some(a), Some(b)) = (one.first(), other.first()) {
+        if is_same(a, b) {
+            (one, other) = (&one[1..], &other[1..]);
+            continue;
+        }
+        if key(a) <= key(b) {
+            only_one.extend(one.split_off_first());
+        }
+        if key(a) >= key(b) {
+            only_other.extend(other.split_off_first());
+        }
+    }
+    only_one.extend(one);
+    only_other.extend(other);
+    [only_one, only_other]
 }
 
 fn equal_range<'a, T>(sorted: &'a [T], id: &str, key: impl Fn(&'a T) -> &'a Id) -> &'a [T] {

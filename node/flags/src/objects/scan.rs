@@ -3,11 +3,11 @@
 //! A scan takes an object from an earlier index if all that it has read of that object is the same.
 
 use std::borrow::Cow;
-use std::collections::HashMap;
 use std::fmt::Display;
 use std::ops::Range;
 use std::sync::Arc;
 
+use foldhash::HashMap;
 use meridian_model::bounds::{LARGE_OBJECTS_FACTOR, MAX_DOCUMENT_BYTES, MAX_OBJECTS, MAX_REFERENCES};
 use meridian_model::ids::Digest;
 use meridian_proto::documents::ItemKey;
@@ -87,7 +87,7 @@ impl<'a> Scan<'a> {
             first_reference: 0,
             objects: Vec::with_capacity(earlier.map_or(0, |earlier| earlier.objects().len())),
             references: Vec::new(),
-            conditions: HashMap::new(),
+            conditions: HashMap::default(),
             rest_digest: Sha256::new(),
             rest_source: String::new(),
         };

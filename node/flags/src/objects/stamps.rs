@@ -1,7 +1,6 @@
 //! Hashes that tell whether two documents agree in some objects and their references.
 
-use std::collections::HashMap;
-
+use foldhash::HashMap;
 use sha2::{Digest as _, Sha256};
 
 use super::{Id, Object, Reference, Type};
@@ -26,18 +25,18 @@ impl Stamps {
         self.by_id.keys()
     }
 
-    pub(super) fn replace_objects(&mut self, [gone, added]: [&[Object]; 2]) {
+    pub(super) fn replace_objects(&mut self, [gone, added]: [Vec<&Object>; 2]) {
         let hash = |object: &Object| hash(&[object.id.as_bytes(), &object.digest.0]);
         gone.iter().for_each(|object| self.add(&object.id, hash(object).wrapping_neg()));
         added.iter().for_each(|object| self.add(&object.id, hash(object)));
     }
 
-    pub(super) fn replace_references(&mut self, [gone, added]: [&[Reference]; 2]) {
+    pub(super) fn replace_references(&mut self, [gone, added]: [Vec<&Reference>; 2]) {
         let hash = |Reference { from, connection, to, path }: &Reference| {
             hash(&[from.as_bytes(), &[*connection as u8], to.as_bytes(), path.as_bytes()])
         };
-        let gone = gone.iter().map(|reference| (reference, hash(reference).wrapping_neg()));
-        for (reference, hash) in gone.chain(added.iter().map(|reference| (reference, hash(reference)))) {
+        let gone = gone.into_iter().map(|reference| (reference, hash(reference).wrapping_neg()));
+        for (reference, hash) in gone.chain(added.into_iter().map(|reference| (reference, hash(reference)))) {
             self.add(&reference.from, hash);
             self.add(&reference.to, hash);
         }

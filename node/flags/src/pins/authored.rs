@@ -33,7 +33,7 @@ impl Forms {
     }
 
     pub fn new(served: Arc<Index>, hidden: &Hidden) -> Result<Self, ObjectError> {
-        Ok(Self { authored: authored(&served, hidden)?, served })
+        Ok(Self { authored: authored(&served, hidden, None)?, served })
     }
 
     /// [Proves](prove) a change harmless for what is served, and for what a later resume would serve. This blocks.
@@ -81,14 +81,22 @@ impl Hidden {
     }
 }
 
-/// The only place that lifts a stop. This blocks.
-pub fn authored(served: &Arc<Index>, hidden: &Hidden) -> Result<Arc<Index>, ObjectError> {
+/// The only place that lifts a stop. `likely` spares an index if it has the bytes of the result. This blocks.
+pub fn authored(
+    served: &Arc<Index>,
+    hidden: &Hidden,
+    likely: Option<Arc<Index>>,
+) -> Result<Arc<Index>, ObjectError> {
     let flags = hidden.0.iter().filter(|(id, _)| served.get(id).is_some_and(|flag| flag.enabled.is_some()));
     let resumes: Vec<_> = flags.map(|(id, resumption)| (id.clone(), Change::Resume(*resumption))).collect();
     if resumes.is_empty() {
         return Ok(served.clone());
     }
-    Ok(Arc::new(served.edited(edits::edit(served, &resumes)?)?))
+    let lifted = edits::edit(served, &resumes)?;
+    match likely.filter(|likely| likely.format() == served.format() && *likely.document() == lifted) {
+        Some(same) => Ok(same),
+        None => Ok(Arc::new(served.edited(lifted)?)),
+    }
 }
 
 /// One of these flags that has the record of a stop in `sent`, although it is no longer stopped.

@@ -103,7 +103,7 @@ fn edit_authored(
     let (new, warnings) = edits::check(old, changes, edits::edit(old, changes)?, options)?;
     let whole = changes.iter().filter(|(_, change)| matches!(change, Change::Put(_))).map(|(id, _)| id);
     let saved = Hidden::in_saved(&new, whole, pins);
-    Ok((authored(&Arc::new(new), &saved)?, warnings))
+    Ok((authored(&Arc::new(new), &saved, None)?, warnings))
 }
 
 /// Two stops of one boolean would take each other's value for the authored one.

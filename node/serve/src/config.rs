@@ -205,7 +205,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let node_id = root.required("node_id");
     let region = root.required("region");
     let zone = root.required("zone");
-    let data_dir = root.required("data_dir");
+    let data_dir = root.required::<PathBuf>("data_dir");
     let role = root.or("role", Role::default());
     let insecure = root.or("insecure", false);
     let tls = Tls::read(&mut root, directory);
@@ -233,7 +233,7 @@ fn read(reader: &mut Reader, directory: &Path) -> Option<Config> {
     let limits = Limits::read(&mut root);
     let (counts_requests, metrics_push) = MetricsPush::read(&mut root);
     let objectives = Objectives::read(&mut root);
-    let backup = Backup::read(&mut root);
+    let backup = Backup::read(&mut root, data_dir.as_deref());
     let bundle_key_file = read_bundle(&mut root, directory);
     let mut events = root.table("events");
     let event_sink = EventSink::read(&mut events);

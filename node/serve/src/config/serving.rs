@@ -9,6 +9,7 @@ use meridian_model::EnvironmentRef;
 
 use super::parse::Word;
 use super::reader::{self, Table};
+use super::shared::own_backup_url;
 use super::{Secret, Vendor, WebOrigin};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -176,11 +177,13 @@ impl Http {
 }
 
 impl Backup {
-    pub(super) fn read(root: &mut Table<'_>) -> Option<Self> {
+    pub(super) fn read(root: &mut Table<'_>, data_dir: Option<&Path>) -> Option<Self> {
         let mut table = root.table("backup");
         let url = table.find::<String>("url");
         let interval = table.ms("interval_ms", 3_600_000, INTERVAL_MS);
-        let keep = table.count("keep", 24, BACKUPS_KEPT, "backups");
+        // Those in the data directory share the disk with the log.
+        let is_own = url.is_some() && url == data_dir.map(own_backup_url);
+        let keep = table.count("keep", if is_own { 3 } else { 24 }, BACKUPS_KEPT, "backups");
         let keep_daily = table.count("keep_daily", 0, 0..=*BACKUPS_KEPT.end(), "days");
         let url = url?;
         if !is_url(&url) {

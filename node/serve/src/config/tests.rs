@@ -72,6 +72,15 @@ fn with_flags(flags: &[(&str, &str)]) -> Result<Loaded, ConfigError> {
     load_with(GOOD, ".toml", &[], flags)
 }
 
+#[test]
+fn backups_beside_the_data_are_few_by_default() {
+    for (url, kept) in
+        [("file:///var/lib/meridian/backups", 3), ("file:///mnt/backups", 24), ("s3://acme/flags", 24)]
+    {
+        assert_eq!(with_flags(&[("backup.url", url)]).unwrap().config.backup.unwrap().keep, kept, "{url}");
+    }
+}
+
 fn problems(loaded: Result<Loaded, ConfigError>) -> Vec<String> {
     loaded.map(|_| ()).unwrap_err().problems.iter().map(Problem::to_string).collect()
 }

@@ -24,6 +24,7 @@ pub(super) fn values(cluster: &Cluster) -> String {
         return text;
     }
     text.push_str("# Each nodeSelector must fit the labels of your machines.\nregions:\n");
+    // Edges need a token from the running cluster, so a first install with them would never become ready.
     for region in cluster.regions() {
         let has_own_set =
             |site: &&Site| pod(site).is_some_and(|pod| pod.ends_with(&format!("-node-{}-0", site.id)));
@@ -34,7 +35,7 @@ pub(super) fn values(cluster: &Cluster) -> String {
         let [voters, nodes] = [voters, nodes].map(|list| list.iter().map(|site| site.id).collect::<Vec<_>>());
         let _ = writeln!(
             text,
-            "  - name: \"{region}\"\n    nodes: {nodes:?}\n    voters: {voters:?}\n    edges: 2\n    \
+            "  - name: \"{region}\"\n    nodes: {nodes:?}\n    voters: {voters:?}\n    edges: 0\n    \
              nodeSelector: {{ topology.kubernetes.io/region: \"{region}\" }}"
         );
     }

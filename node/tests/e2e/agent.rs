@@ -40,6 +40,21 @@ fn list(server: &Node, key: &str, name: &str) -> Option<String> {
 }
 
 #[test]
+fn agent_does_not_compress_for_its_own_machine() {
+    let document = format!(r#""{}""#, "a".repeat(5_000));
+    let cluster = ManualCluster::seeded(1, &document);
+    let key = key(&cluster, &["shop/live"]);
+    let mut agent = cluster.agent(0, &cluster.endpoints(), &key);
+    agent.start_ready();
+    let headers = [&*format!("authorization: Bearer {key}"), "accept-encoding: gzip"];
+    let is_plain = |server: &Node| {
+        super::support::http_get_with(&server.listen.http.to_string(), CONFIG, &headers)
+            == Some((200, document.clone()))
+    };
+    assert_eq!([&agent, &cluster.nodes[0]].map(is_plain), [true, false]);
+}
+
+#[test]
 fn agent_has_only_what_its_key_reads_and_passes_lists_and_events() {
     let cluster = ManualCluster::seeded(1, r#""of another environment""#);
     let node = &cluster.nodes[0];

@@ -3,6 +3,7 @@
 //! A document is compressed once, when it is published. Digest, size and bounds refer to the plain bytes.
 
 use std::cell::RefCell;
+use std::fmt;
 
 use aws_lc_rs::digest::{Context, SHA256};
 use bytes::Bytes;
@@ -39,6 +40,12 @@ pub struct Document {
 pub struct Hashed {
     pub plain: Bytes,
     state: Context,
+}
+
+impl fmt::Debug for Hashed {
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "Hashed({} bytes)", self.plain.len())
+    }
 }
 
 impl Hashed {
@@ -79,7 +86,11 @@ impl Document {
 
     /// Seals plain bytes. The caller has validated them.
     pub fn seal(format: Format, plain: Bytes) -> Self {
-        let digest = Digest::of(&plain);
+        Self::seal_as(format, Digest::of(&plain), plain)
+    }
+
+    /// Like [`Self::seal`], for bytes whose digest is known.
+    pub(crate) fn seal_as(format: Format, digest: Digest, plain: Bytes) -> Self {
         let size_bytes = plain.len() as u64;
         // zstd fails if it cannot allocate its window. The plain bytes are a valid fallback.
         let packed = (plain.len() > Self::PLAIN_BYTES).then(|| pack(&plain).ok()).flatten();

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use zstd::bulk::Compressor;
 use zstd::zstd_safe::{CCtx, CParameter, DCtx, compress_bound, get_error_name, get_frame_content_size};
 
-use crate::document::{Document, Format, MAX_OPENED_BYTES, OpenError};
+use crate::document::{Document, Format, Hashed, MAX_OPENED_BYTES, OpenError};
 use crate::ids::Digest;
 
 /// A patch is used only if the compressed document is at least this many times larger.
@@ -37,16 +37,17 @@ pub struct Patch {
 }
 
 impl Patch {
-    /// Fails unless the result has the digest.
-    pub fn rebuild(&self, base: &Document) -> Result<Document, OpenError> {
+    /// Applies the patch to the plain bytes of its base. Fails unless the result has the digest.
+    pub fn rebuild(&self, base: &[u8]) -> Result<(Document, Hashed), OpenError> {
         let digest = self.digest;
-        let plain =
-            apply(&base.open()?, &self.frame).map_err(|source| OpenError::Damaged { digest, source })?;
-        let document = Document::seal(self.format, plain);
-        if document.digest != digest {
-            return Err(OpenError::WrongDigest { digest, found: document.digest });
+        let opened =
+            Hashed::new(apply(base, &self.frame).map_err(|source| OpenError::Damaged { digest, source })?);
+        match opened.digest_with(&[]) {
+            found if found == digest => {
+                Ok((Document::seal_as(self.format, digest, opened.plain.clone()), opened))
+            }
+            found => Err(OpenError::WrongDigest { digest, found }),
         }
-        Ok(document)
     }
 }
 
@@ -101,10 +102,11 @@ mod tests {
         assert!(frame.len() < 200, "{}", frame.len());
 
         let patch = Patch { format: Format::Json, digest: new.digest, base: old.digest, frame };
-        assert_eq!(patch.rebuild(&old).unwrap(), new);
-        patch.rebuild(&new).unwrap_err();
+        let base = old.open().unwrap();
+        assert_eq!(patch.rebuild(&base).unwrap().0, new);
+        patch.rebuild(&new.open().unwrap()).unwrap_err();
         let misfiled = Patch { digest: old.digest, ..patch };
-        assert!(matches!(misfiled.rebuild(&old), Err(OpenError::WrongDigest { .. })));
+        assert!(matches!(misfiled.rebuild(&base), Err(OpenError::WrongDigest { .. })));
     }
 
     /// Earlier releases apply a patch with its base as a prefix.

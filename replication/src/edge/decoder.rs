@@ -3,7 +3,7 @@
 use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
-use meridian_model::document::OpenError;
+use meridian_model::document::{Hashed, OpenError};
 use meridian_model::row::{RowKey, RowKeyError};
 use meridian_model::{Digest, Document, EnvironmentRef, Name, wire};
 use meridian_proto::relay::FollowResponse;
@@ -34,13 +34,21 @@ pub(super) struct Decoder {
     /// Documents of the change in progress.
     documents: HashMap<Digest, Document>,
     changed: BTreeSet<Vec<u8>>,
+    /// The result of the last patch. Readers are about to render it, and it is the likeliest base of the next one.
+    rebuilt: Option<(Digest, Arc<Hashed>)>,
 }
 
 impl Decoder {
     /// Starts with no rows, but with the documents that `view` serves.
     pub(super) fn with_documents_of(region: Name, view: &View) -> Self {
         let documents = view.served.values().map(|served| (served.document.digest, served.document.clone()));
-        Self { region, view: View::default(), documents: documents.collect(), changed: BTreeSet::new() }
+        Self {
+            region,
+            view: View::default(),
+            documents: documents.collect(),
+            changed: BTreeSet::new(),
+            rebuilt: None,
+        }
     }
 
     pub(super) fn held(&self) -> impl Iterator<Item = &Digest> {
@@ -53,13 +61,19 @@ impl Decoder {
     }
 
     /// Replaces the patches in a message by their documents.
-    pub(super) async fn rebuild(&self, message: &mut FollowResponse) -> Result<(), Error> {
+    pub(super) async fn rebuild(&mut self, message: &mut FollowResponse) -> Result<(), Error> {
         for encoded in &mut message.documents {
             let Some(patch) = wire::decode_patch(encoded.clone())? else { continue };
             let served = self.view.served.values().map(|served| &served.document);
             let base = self.documents.values().chain(served).find(|document| document.digest == patch.base);
             let base = base.ok_or(Error::NoBase(patch.base))?.clone();
-            let document = offload(move || patch.rebuild(&base)).await.map_err(|_| Error::Interrupted)??;
+            let known = self.opened(base.digest).cloned();
+            let rebuild = move || match known {
+                Some(known) => patch.rebuild(&known.plain),
+                None => patch.rebuild(&base.open()?),
+            };
+            let (document, opened) = offload(rebuild).await.map_err(|_| Error::Interrupted)??;
+            self.rebuilt = Some((document.digest, Arc::new(opened)));
             *encoded = wire::encode_document(&document);
         }
         Ok(())
@@ -100,7 +114,15 @@ impl Decoder {
         let before = self.view.served.get(&at).filter(|before| before.release.digest == release.digest);
         let document = self.documents.get(&release.digest).or(before.map(|before| &before.document));
         let Some(document) = document.cloned() else { return Err(Error::NoDocument(at)) };
-        self.view.served.insert_mut(at, Arc::new(Served::new(release, document)));
+        let mut served = Served::new(release, document);
+        if let Some(opened) = self.opened(served.document.digest) {
+            served = served.with_opened(opened);
+        }
+        self.view.served.insert_mut(at, Arc::new(served));
         Ok(())
+    }
+
+    fn opened(&self, digest: Digest) -> Option<&Arc<Hashed>> {
+        self.rebuilt.as_ref().filter(|(rebuilt, _)| *rebuilt == digest).map(|(_, opened)| opened)
     }
 }

@@ -10,12 +10,12 @@ mod watchers;
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::Hash;
 use std::mem;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
 use foldhash::quality::RandomState;
-use meridian_model::document::Encoding;
+use meridian_model::document::{Encoding, Hashed, OpenError};
 use meridian_model::row::RowKey;
 use meridian_model::state::{Directory, Tally};
 use meridian_model::{Document, EnvironmentRef, KeyKind, Name, Release};
@@ -103,6 +103,10 @@ pub struct Served {
     is_intact: OnceLock<bool>,
     /// Caches the encoded release metadata that every response carries.
     pub described: OnceLock<Bytes>,
+    /// Caches two hashes of each of Unleash's features. They stay with a replaced release, whose derived data is dropped.
+    pub fingerprints: Arc<OnceLock<Box<[[u64; 2]]>>>,
+    /// Weak, so that the plain bytes count against the budget of whoever keeps them.
+    opened: Arc<Mutex<Weak<Hashed>>>,
 }
 
 impl Served {
@@ -110,7 +114,30 @@ impl Served {
         // Documents are stored by digest, so these bytes may carry the format of another environment, which an older agent
         // may not know.
         let document = Document { format: release.format, ..document };
-        Self { release, document, is_intact: OnceLock::new(), described: OnceLock::new() }
+        Self {
+            release,
+            document,
+            is_intact: OnceLock::new(),
+            described: OnceLock::new(),
+            fingerprints: Arc::default(),
+            opened: Arc::default(),
+        }
+    }
+
+    /// Like [`Document::open_hashed`], but shares the result with all who still hold it. This blocks.
+    pub fn open(&self) -> Result<Arc<Hashed>, OpenError> {
+        let mut shared = self.opened.lock();
+        if let Some(opened) = shared.upgrade() {
+            return Ok(opened);
+        }
+        let opened = Arc::new(self.document.open_hashed()?);
+        *shared = Arc::downgrade(&opened);
+        Ok(opened)
+    }
+
+    /// The caller has verified that these are the bytes of the document.
+    pub(crate) fn with_opened(self, opened: &Arc<Hashed>) -> Self {
+        Self { opened: Arc::new(Mutex::new(Arc::downgrade(opened))), ..self }
     }
 
     /// Returns the document if it is small, uncompressed and intact. Otherwise use [`Document::open`].

@@ -80,7 +80,10 @@ impl listener::Handler for Calls {
 
 impl Calls {
     pub(super) fn call<B: RequestBody>(&self, from: Origin, request: Request<B>) -> ResponseFuture {
-        let (head, body) = request.into_parts();
+        let (mut head, body) = request.into_parts();
+        if self.0.access.is_sidecar_of(from) {
+            head.headers.remove(&super::encoding::ACCEPT_ENCODING);
+        }
         let (method, class) = self.0.methods.at(head.uri.path());
         let entry = Entry::new(from.address.ip(), class);
         let (verdict, reader) = self.0.enter(from, &entry, &head, &method);

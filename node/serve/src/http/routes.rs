@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use axum::body::Body;
 use axum::extract::State;
-use axum::http::header::{ALLOW, CONTENT_LENGTH};
+use axum::http::header::{ACCEPT_ENCODING, ALLOW, CONTENT_LENGTH};
 use axum::http::request::Parts;
 use axum::http::{Method, Request, StatusCode, Uri};
 use axum::middleware::Next;
@@ -105,6 +105,9 @@ impl Handler for Service {
         let (mut head, body) = request.into_parts();
         if let Some(target) = service.routes.without_empty_segments(&head.uri) {
             head.uri = target;
+        }
+        if service.routes.context.access.is_sidecar_of(from) {
+            head.headers.remove(ACCEPT_ENCODING);
         }
         let body = if body.is_end_stream() { Body::empty() } else { Body::new(body) };
         async move {

@@ -17,6 +17,7 @@ use crate::claimant::Claimant;
 use crate::events::{Events, Sender};
 use crate::intake::Intake;
 use crate::lifecycle::{Health, NotServingError, StreamEnd};
+use crate::listener::Origin;
 use crate::objects::Objects;
 use crate::observability::telemetry::Requests;
 use crate::reads::agents::Agents;
@@ -122,6 +123,11 @@ impl Access {
             names.note(&environment, Subject::Object(&of_type.id(name)));
             names.note(&environment, Subject::Reports(key));
         }
+    }
+
+    /// Whether this is an agent, and the client runs on its machine. Compressing for it would cost both more time than it saves.
+    pub(crate) fn is_sidecar_of(&self, client: Origin) -> bool {
+        self.auth.is_agent() && client.is_local && client.address.ip().is_loopback()
     }
 
     pub fn usage_keeper(&self, handle: &Handle) -> UsageKeeper {

@@ -166,7 +166,11 @@ impl Renderings {
         if let Some(plain) = served.plain() {
             return Ok(plain.clone());
         }
-        self.get(Key::Plain(served.release.digest), open(served.document.clone())).await
+        let make = async {
+            let served = served.clone();
+            run_sized(served.document.size_bytes, move || Ok(Bytes::from_owner(Shared(served.open()?)))).await
+        };
+        self.get(Key::Plain(served.release.digest), make).await
     }
 
     /// The document in an HTTP content coding. `load` runs only on a cache miss.
@@ -189,9 +193,11 @@ impl Renderings {
 
     /// The document as the data of a server-sent event.
     pub async fn event(&self, served: &Served) -> Result<Bytes, Error> {
-        let document = served.document.clone();
-        let render = if document.format.is_opaque() { event::render_quoted } else { event::render };
-        let make = run_sized(document.size_bytes, move || Ok(render(&document.open()?)));
+        let render = if served.document.format.is_opaque() { event::render_quoted } else { event::render };
+        let make = async {
+            let served = served.clone();
+            run_sized(served.document.size_bytes, move || Ok(render(&served.open()?.plain))).await
+        };
         self.get(Key::Event(served.release.digest, served.release.format), make).await
     }
 
@@ -220,13 +226,13 @@ impl Renderings {
         let Release { digest, format, time_ms, .. } = *served.release;
         let key = |coding| Key::Foreign { digest, format, time_ms, variant: variant.clone(), coding };
         let make = || {
-            let (document, cached) = (served.document.clone(), self.0.cache.get(&key(Coding::Identity)));
+            let (served, cached) = (served.clone(), self.0.cache.get(&key(Coding::Identity)));
             // Intermediate forms are not cached, because the clients of a release rarely need several.
             let work = move || {
                 let failed = |source| Error::Format { digest, format, source };
                 let text = match cached {
                     Some(text) => text,
-                    None => render(&document.open_hashed()?).map_err(failed)?,
+                    None => render(&*served.open()?).map_err(failed)?,
                 };
                 if text.is_empty() { Ok(text) } else { coding.pack(text) }
             };
@@ -234,6 +240,15 @@ impl Renderings {
             async { offload(work).await.unwrap_or(Err(Error::Interrupted)) }
         };
         self.get_detached(key(coding), make).await
+    }
+}
+
+/// Keeps an opened document available to [`Served::open`] while it is cached.
+struct Shared(Arc<Hashed>);
+
+impl AsRef<[u8]> for Shared {
+    fn as_ref(&self) -> &[u8] {
+        &self.0.plain
     }
 }
 
@@ -254,7 +269,7 @@ async fn run_sized<T: Send + 'static>(
 }
 
 #[cfg(test)]
-mod tests {
+pub(crate) mod tests {
     #![allow(clippy::unwrap_used)]
     use futures::FutureExt as _;
 
@@ -264,7 +279,7 @@ mod tests {
 
     const PROJECT: &str = r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#;
 
-    fn served(format: Format, document: &str, time_ms: u64) -> Served {
+    pub(crate) fn served(format: Format, document: &str, time_ms: u64) -> Served {
         let document = Document::seal(format, Bytes::copy_from_slice(document.as_bytes()));
         let release = Release {
             version: 1,

@@ -67,7 +67,10 @@ impl fmt::Display for Object<'_> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("{")?;
         for (index, (key, json)) in self.members().enumerate() {
-            write!(f, "{}{}:{json}", if index == 0 { "" } else { "," }, Value::from(key))?;
+            let key = serde_json::to_string(key).map_err(|_| fmt::Error)?;
+            [if index == 0 { "" } else { "," }, &key, ":", json]
+                .into_iter()
+                .try_for_each(|it| f.write_str(it))?;
         }
         f.write_str("}")
     }

@@ -87,10 +87,10 @@ fn inline(json: &str, evaluators: &Object<'_>, mut budget: usize) -> Option<Stri
         let (before, text) = text.split_at(text.find(['{', '"']).unwrap_or(text.len()));
         out.extend(before.split_ascii_whitespace());
         if text.starts_with('"') {
-            let (IgnoredAny, string_bytes) = first_value(text)?;
+            let string_bytes = string_bytes(text)?;
             out.push_str(&text[..string_bytes]);
             unread.push(&text[string_bytes..]);
-        } else if let Some((Reference { name }, reference_bytes)) = first_value(text)
+        } else if let Some((Reference { name }, reference_bytes)) = first_reference(text)
             && let Some(evaluator) = evaluators.json(&name)
         {
             budget = budget.checked_sub(evaluator.len())?;
@@ -103,8 +103,19 @@ fn inline(json: &str, evaluators: &Object<'_>, mut budget: usize) -> Option<Stri
     Some(out)
 }
 
-/// The value with which the text begins, and its length.
-fn first_value<'a, T: Deserialize<'a>>(text: &'a str) -> Option<(T, usize)> {
+/// The length of the string with which the text begins.
+fn string_bytes(text: &str) -> Option<usize> {
+    let mut bytes = text.bytes().skip(1);
+    while bytes.find(|byte| matches!(byte, b'"' | b'\\'))? == b'\\' {
+        bytes.next();
+    }
+    Some(text.len() - bytes.len())
+}
+
+/// The reference with which the text begins, and its length.
+fn first_reference(text: &str) -> Option<(Reference, usize)> {
+    // This spares most objects their parsing. Only an escape can hide the dollar sign.
+    text.strip_prefix('{')?.trim_ascii_start().strip_prefix('"')?.strip_prefix(['$', '\\'])?;
     let mut values = serde_json::Deserializer::from_str(text).into_iter();
     Some((values.next()?.ok()?, values.byte_offset()))
 }

@@ -1,8 +1,12 @@
 //! The events of Unleash's delta API, which streams and `GET /api/client/delta` share. An SDK applies all events of one
 //! message together.
 
-use std::collections::{BTreeMap, HashSet};
+use std::collections::HashSet;
+use std::hash::BuildHasher as _;
+use std::sync::LazyLock;
 
+use bytes::Bytes;
+use foldhash::quality::RandomState;
 use meridian_flags::objects::STOP_RECORD;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -14,6 +18,23 @@ use super::render::Feature;
 pub(super) struct Contents<'a> {
     pub(super) features: &'a [Box<RawValue>],
     pub(super) segments: &'a [&'a RawValue],
+}
+
+/// All features and segments of a document.
+pub(super) struct Listing<'a> {
+    features: Vec<(Feature<'a>, &'a RawValue, Fingerprint)>,
+    segments: Vec<(i32, &'a RawValue, Fingerprint)>,
+}
+
+/// The hashes of a name or an id, and of the text that has it. They let a delta be made without opening earlier documents.
+pub(super) type Fingerprint = [u64; 2];
+
+/// The sorted fingerprints of the earlier documents.
+pub(super) struct Earlier<'a> {
+    /// The one that the SDK names.
+    pub(super) held: &'a [Fingerprint],
+    /// Those that it may really have, because an SDK that fails to apply a message still names its id.
+    pub(super) others: Vec<&'a [Fingerprint]>,
 }
 
 #[derive(Serialize)]
@@ -52,72 +73,88 @@ pub(super) fn hydration(Contents { features, segments }: &Contents<'_>) -> serde
     })
 }
 
-/// The texts of the features that are stopped in `new`, and were different in `old`.
-///
-/// A document does not tell a stopped feature from one that was never on, and all of those may be half of its bytes.
-pub(super) fn stopped_since<'a>(old: &[Box<RawValue>], new: &'a [Box<RawValue>]) -> Vec<&'a str> {
-    let old: HashSet<&str> = old.iter().map(|text| text.get()).collect();
-    let is_stopped = |feature: Value| feature["enabled"] == false || feature.get(STOP_RECORD).is_some();
-    let changed = new.iter().map(|text| text.get()).filter(|text| !old.contains(text));
-    changed.filter(|text| serde_json::from_str(text).is_ok_and(is_stopped)).collect()
+impl<'a> Listing<'a> {
+    pub(super) fn of(document: &'a [u8]) -> serde_json::Result<Self> {
+        #[derive(Deserialize)]
+        struct Texts<'a> {
+            #[serde(borrow)]
+            features: Vec<&'a RawValue>,
+            segments: Option<Vec<&'a RawValue>>,
+        }
+        static HASHER: LazyLock<RandomState> = LazyLock::new(RandomState::default);
+        let Texts { features, segments } = serde_json::from_slice(document)?;
+        let feature = |text: &'a RawValue| {
+            let feature: Feature<'_> = serde_json::from_str(text.get())?;
+            let fingerprint = [HASHER.hash_one(&feature.name), HASHER.hash_one(text.get())];
+            Ok((feature, text, fingerprint))
+        };
+        let segment = |text: &'a RawValue| {
+            let Segment { id } = serde_json::from_str(text.get())?;
+            Ok((id, text, [HASHER.hash_one(id), HASHER.hash_one(text.get())]))
+        };
+        Ok(Self {
+            features: features.into_iter().map(feature).collect::<serde_json::Result<_>>()?,
+            segments: segments.into_iter().flatten().map(segment).collect::<serde_json::Result<_>>()?,
+        })
+    }
+
+    /// Sorted.
+    pub(super) fn fingerprints(&self) -> Box<[Fingerprint]> {
+        let features = self.features.iter().map(|(.., fingerprint)| *fingerprint);
+        let mut all: Box<_> =
+            features.chain(self.segments.iter().map(|(.., fingerprint)| *fingerprint)).collect();
+        all.sort_unstable();
+        all
+    }
 }
 
-/// The message that leads from `old` to `new`. `None` if a name or an id stands twice, because SDKs then disagree on
-/// which one an event replaces.
+/// The message that leads an SDK, which reads the features that `selects` accepts, to the `new` document. It also repeats the
+/// recent stops. `open_held` runs only if something may be gone.
 ///
-/// It also has the `repeated` features, because an SDK that fails to apply a message still names its id.
+/// `None` if a name or an id stands twice, because SDKs then disagree on which one an event replaces.
 pub(super) fn changes(
-    old: &Contents<'_>,
-    new: &Contents<'_>,
-    repeated: &HashSet<&str>,
+    Earlier { held, others }: &Earlier<'_>,
+    open_held: impl FnOnce() -> Option<Bytes>,
+    new: &Listing<'_>,
+    selects: impl Fn(&Feature<'_>) -> bool,
     id: u32,
 ) -> Option<Vec<u8>> {
-    let (old_features, new_features) = (by_name(old.features)?, by_name(new.features)?);
-    let (old_segments, new_segments) = (by_id(old.segments)?, by_id(new.segments)?);
-    let mut changes = Vec::new();
-    for (id, segment) in &new_segments {
-        if old_segments.get(id).is_none_or(|old| old.get() != segment.get()) {
-            changes.push(Change::SegmentUpdated { segment });
-        }
+    let present = new.fingerprints();
+    if [held, &*present].iter().any(|all| all.windows(2).any(|pair| pair[0][0] == pair[1][0])) {
+        return None;
     }
-    for (name, Named { text, .. }) in &new_features {
-        if old_features.get(name).is_none_or(|old| old.text.get() != text.get())
-            || repeated.contains(text.get())
-        {
+    let lacks = |all: &[Fingerprint], fingerprint: &Fingerprint| all.binary_search(fingerprint).is_err();
+    let segments = new.segments.iter().filter(|(.., fingerprint)| lacks(held, fingerprint));
+    let mut changes: Vec<_> = segments.map(|(_, segment, _)| Change::SegmentUpdated { segment }).collect();
+    // The names that the SDK must drop if it has them.
+    let is_present = |name: &u64| present.binary_search_by_key(name, |[name, _]| *name).is_ok();
+    let mut gone: HashSet<u64> =
+        held.iter().map(|[name, _]| *name).filter(|name| !is_present(name)).collect();
+    for (feature, text, fingerprint) in &new.features {
+        let is_changed = lacks(held, fingerprint);
+        let is_recent_stop = || others.iter().any(|other| lacks(other, fingerprint)) && is_stopped(text);
+        if !selects(feature) {
+            gone.extend(is_changed.then_some(fingerprint[0]));
+        } else if is_changed || is_recent_stop() {
             changes.push(Change::FeatureUpdated { feature: text });
         }
     }
-    for (name, Named { project, .. }) in &old_features {
-        if !new_features.contains_key(name) {
-            changes.push(Change::FeatureRemoved { feature_name: name, project });
+    let held_document = if gone.is_empty() { None } else { Some(open_held()?) };
+    let old = held_document.as_deref().map(Listing::of).transpose().ok()?;
+    for (feature, _, [name, _]) in old.iter().flat_map(|old| &old.features) {
+        if gone.contains(name) && selects(feature) {
+            let project = feature.project.as_deref().unwrap_or("default");
+            changes.push(Change::FeatureRemoved { feature_name: &feature.name, project });
         }
     }
-    for id in old_segments.keys().filter(|id| !new_segments.contains_key(id)) {
-        changes.push(Change::SegmentRemoved { segment_id: *id });
-    }
+    let segments = old.iter().flat_map(|old| &old.segments).filter(|(_, _, [name, _])| gone.contains(name));
+    changes.extend(segments.map(|(id, ..)| Change::SegmentRemoved { segment_id: *id }));
     serde_json::to_vec(&Events { events: changes.into_iter().map(|change| Event { id, change }).collect() })
         .ok()
 }
 
-struct Named<'a> {
-    project: String,
-    text: &'a RawValue,
-}
-
-fn by_name(features: &[Box<RawValue>]) -> Option<BTreeMap<String, Named<'_>>> {
-    let mut by_name = BTreeMap::new();
-    for text in features {
-        let Feature { name, project } = serde_json::from_str(text.get()).ok()?;
-        let project = project.map_or_else(|| "default".to_owned(), String::from);
-        by_name.insert(name.into_owned(), Named { project, text });
-    }
-    (by_name.len() == features.len()).then_some(by_name)
-}
-
-fn by_id<'a>(segments: &[&'a RawValue]) -> Option<BTreeMap<i32, &'a RawValue>> {
-    let mut by_id = BTreeMap::new();
-    for text in segments {
-        by_id.insert(serde_json::from_str::<Segment>(text.get()).ok()?.id, *text);
-    }
-    (by_id.len() == segments.len()).then_some(by_id)
+/// A document does not tell a stopped feature from one that was never on.
+fn is_stopped(feature: &RawValue) -> bool {
+    serde_json::from_str::<Value>(feature.get())
+        .is_ok_and(|feature| feature["enabled"] == false || feature.get(STOP_RECORD).is_some())
 }

@@ -1,7 +1,7 @@
 //! Renders a document as an SDK asks for it. Most SDKs get the published bytes.
 
 use std::borrow::Cow;
-use std::collections::{BTreeSet, HashMap, HashSet};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use axum::http::{StatusCode, Uri};
@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use serde_json::value::{RawValue, to_raw_value};
 use serde_json::{Value, json};
 
-use super::delta::{self, Contents};
+use super::delta::{self, Contents, Earlier, Fingerprint, Listing};
 use super::no_such_feature;
 use crate::http::Refusal;
 use crate::render::cache::{Renderings, Variant};
@@ -59,12 +59,6 @@ struct Document<'a> {
     features: Vec<Box<RawValue>>,
     #[serde(borrow)]
     segments: Option<Vec<&'a RawValue>>,
-}
-
-impl Document<'_> {
-    fn contents(&self) -> Contents<'_> {
-        Contents { features: &self.features, segments: self.segments.as_deref().unwrap_or_default() }
-    }
 }
 
 #[derive(Deserialize)]
@@ -139,34 +133,22 @@ impl Shape {
             json!([self, base.held.release.digest.to_string(), id]).to_string().as_bytes(),
         ));
         let shape = self.clone();
-        let Base { held, others } = base.clone();
+        let (base, new) = (base.clone(), served.clone());
         let render = move |document: &Hashed| {
-            let others = others.iter().filter_map(|other| other.document.open().ok());
-            Ok(shape.render_changes(&held.document.open()?, others, &document.plain, id)?)
+            Ok(shape.render_changes(&base, &new, &document.plain, id).unwrap_or_default())
         };
         Ok(renderings.foreign(served, variant, coding, render).await?)
     }
 
-    fn render_changes(
-        &self,
-        base: &[u8],
-        others: impl IntoIterator<Item = Bytes>,
-        document: &[u8],
-        id: u32,
-    ) -> serde_json::Result<Bytes> {
-        let (old, new) = (self.select(base)?, self.select(document)?);
-        let mut repeated = HashSet::new();
-        for other in others {
-            repeated.extend(delta::stopped_since(
-                &serde_json::from_slice::<Document<'_>>(&other)?.features,
-                &new.features,
-            ));
-        }
-        let changes = delta::changes(&old.contents(), &new.contents(), &repeated, id);
-        Ok(changes
-            .filter(|changes| changes.len() < document.len())
-            .map(|it| self.frame(it))
-            .unwrap_or_default())
+    /// `document` has the plain bytes of `new`. `None` if the SDK is to get all features instead.
+    fn render_changes(&self, base: &Base, new: &Served, document: &[u8], id: u32) -> Option<Bytes> {
+        let listing = Listing::of(document).ok()?;
+        new.fingerprints.get_or_init(|| listing.fingerprints());
+        let others = base.others.iter().filter_map(|other| fingerprints(other)).collect();
+        let earlier = Earlier { held: fingerprints(&base.held)?, others };
+        let open_held = || Some(base.held.open().ok()?.plain.clone());
+        let changes = delta::changes(&earlier, open_held, &listing, |feature| self.selects(feature), id)?;
+        (changes.len() < document.len()).then(|| self.frame(changes))
     }
 
     fn frame(&self, events: Vec<u8>) -> Bytes {
@@ -224,6 +206,15 @@ impl Shape {
     }
 }
 
+/// Opens the document only if no delta has led to it. `None` if it is damaged.
+fn fingerprints(served: &Served) -> Option<&[Fingerprint]> {
+    if let Some(known) = served.fingerprints.get() {
+        return Some(known);
+    }
+    let made = Listing::of(&served.open().ok()?.plain).ok()?.fingerprints();
+    Some(served.fingerprints.get_or_init(|| made))
+}
+
 /// Moves the constraints of segments into the strategies that name them. False if they would add more than a
 /// document's worth of bytes, because one large segment can be named thousands of times.
 fn put_in_place(segments: &[&RawValue], features: &mut [Box<RawValue>]) -> serde_json::Result<bool> {
@@ -263,12 +254,44 @@ fn put_in_place(segments: &[&RawValue], features: &mut [Box<RawValue>]) -> serde
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used)]
+    use meridian_model::Format;
+
     use super::*;
+    use crate::render::cache::tests::served;
 
     fn rendered(form: Form, query: &str, document: &Value) -> Bytes {
         Shape::new(form, &format!("/?{query}").parse().unwrap())
             .render(document.to_string().as_bytes())
             .unwrap()
+    }
+
+    /// The delta for the project `web`. The SDK names the first of the `earlier` documents.
+    fn changes(earlier: &[&Value], new: &Value) -> Bytes {
+        let served = |text: &str| Arc::new(served(Format::Unleash, text, 5));
+        let mut others: Vec<_> = earlier.iter().map(|it| served(&it.to_string())).collect();
+        let base = Base { held: others.remove(0), others };
+        // A delta must be smaller than its document.
+        let text = format!("{new}{:999}", "");
+        let shape = Shape::new(Form::Delta, &"/?project=web".parse().unwrap());
+        shape.render_changes(&base, &served(&text), text.as_bytes(), 7).unwrap_or_default()
+    }
+
+    #[test]
+    fn unleash_delta_repeats_only_the_recent_stops() {
+        let document = |enabled: [bool; 4]| {
+            let names = ["stopped", "resumed", "never on", "changed"];
+            let features = names
+                .iter()
+                .zip(enabled)
+                .map(|(name, on)| json!({"name": name, "project": "web", "enabled": on}));
+            json!({"version": 2, "features": features.collect::<Vec<_>>()})
+        };
+        let [first, held, new] =
+            [[true, false, false, false], [false, true, false, false], [false, true, false, true]]
+                .map(document);
+        let delta: Value = serde_json::from_slice(&changes(&[&held, &first], &new)).unwrap();
+        let names = delta["events"].as_array().unwrap().iter().map(|event| &event["feature"]["name"]);
+        assert_eq!(names.collect::<Vec<_>>(), ["stopped", "changed"]);
     }
 
     #[test]
@@ -294,15 +317,15 @@ mod tests {
     fn unleash_delta_has_only_what_the_sdk_reads_and_lacks() {
         let feature = |name, project, enabled| json!({"name": name, "project": project, "enabled": enabled});
         let segment = |id, name| json!({"id": id, "name": name, "constraints": []});
-        let changes = |old: &Value, new: &Value| {
-            let shape = Shape::new(Form::Delta, &"/?project=web".parse().unwrap());
-            shape
-                .render_changes(old.to_string().as_bytes(), [], format!("{new}{:999}", "").as_bytes(), 7)
-                .unwrap()
-        };
+        let changes = |old: &Value, new: &Value| changes(&[old], new);
         let old = json!({
             "version": 2,
-            "features": [feature("same", "web", true), feature("stop", "web", true), feature("moved", "web", true)],
+            "features": [
+                feature("same", "web", true),
+                feature("stop", "web", true),
+                feature("moved", "web", true),
+                feature("hidden", "app", true),
+            ],
             "segments": [segment(1, "a"), segment(2, "b")],
         });
         let mut new = json!({

@@ -27,8 +27,12 @@ const PATIENCE: Duration = Duration::from_secs(1);
 /// A stop waits this long for an endpoint in a lost region. It fits a round trip of 190 ms.
 const SHORT_PATIENCE: Duration = Duration::from_millis(600);
 
-/// The time in which only the preferred node is asked, because its answer usually makes the others needless.
-const HEAD_START: Duration = Duration::from_millis(250);
+/// The time for the first lookups of names.
+const LOOKUP_TIME: Duration = Duration::from_millis(250);
+
+/// The time in which only the preferred node is asked, because its answer usually makes the others needless. A node that
+/// takes longer is in another region.
+const HEAD_START: Duration = Duration::from_millis(10);
 
 /// The endpoints that answer with one history of a cluster.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -66,8 +70,8 @@ impl Client {
         Box::pin(self.compare(Ask::All))
     }
 
-    /// Like [`Client::compare_histories`], but asks only the preferred node while all members answer that one. Logs a warning if
-    /// there are several histories.
+    /// Like [`Client::compare_histories`], but ends with the first node that all members answer. The next change goes to that
+    /// node first, because it is the nearest. Logs a warning if there are several histories.
     pub fn prefer_latest_history(&self) -> BoxFuture<'_, ()> {
         Box::pin(async {
             if let [latest, _, ..] = &self.compare(Ask::IfMemberIsMissed).await[..] {
@@ -82,8 +86,13 @@ impl Client {
 
     async fn compare(&self, ask: Ask) -> Vec<History> {
         let pool = &self.caller.pool;
-        pool.look_up(Instant::now() + HEAD_START).await;
+        pool.look_up(Instant::now() + LOOKUP_TIME).await;
         let answers = self.answers(&pool.peers().collect::<Vec<_>>(), ask).await;
+        let nearest =
+            answers.last().filter(|answer| ask == Ask::IfMemberIsMissed && answer.is_of_whole_cluster());
+        if let Some(nearest) = nearest.filter(|_| pool.leader().is_none()) {
+            pool.set_leader(Some(nearest.peer.clone()));
+        }
         let latest = answers.iter().filter_map(|answer| answer.continued_at).max();
         let mut histories = BTreeMap::<u64, Vec<Endpoint>>::new();
         let mut superseded = Vec::new();
@@ -106,7 +115,9 @@ impl Client {
         // A task outlives the comparison, so that the next call can use a connection that is still being opened.
         let start = |peer: &Arc<Peer>| tokio::spawn(timeout(self.caller.deadline, answer_of(peer.clone())));
         let settles = |answer: &Answer| {
-            ask == Ask::IfMemberIsMissed && Arc::ptr_eq(&answer.peer, preferred) && !answer.misses_member
+            let is_preferred = Arc::ptr_eq(&answer.peer, preferred);
+            ask == Ask::IfMemberIsMissed
+                && (is_preferred && !answer.misses_member || answer.is_of_whole_cluster())
         };
         let mut asked = FuturesUnordered::from_iter([start(preferred)]);
         if let Ok(Some(Ok(Ok(answer)))) = timeout(HEAD_START, asked.next()).await {
@@ -122,6 +133,13 @@ impl Client {
             answers.extend(ended.ok().and_then(Result::ok).flatten());
         }
         answers
+    }
+}
+
+impl Answer {
+    /// Whether the cluster has only this history. After a recovery, the preferred node may still have the earlier one.
+    fn is_of_whole_cluster(&self) -> bool {
+        self.continued_at == Some(0) && !self.misses_member
     }
 }
 

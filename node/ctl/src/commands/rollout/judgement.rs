@@ -79,7 +79,10 @@ pub(super) async fn poll_briefly(
 ) -> Option<Seen> {
     /// Streams have a version within this time, and edges have counted their clients.
     const PATIENCE: Duration = Duration::from_millis(2_500);
-    const INTERVAL: Duration = Duration::from_millis(200);
+    /// The first question often overtakes the version by a few milliseconds.
+    const FIRST_PAUSE: Duration = Duration::from_millis(25);
+    const MAX_PAUSE: Duration = Duration::from_millis(200);
+    let mut pause = FIRST_PAUSE;
     let began = Instant::now();
     let deadline = began + 2 * client.attempt_timeout();
     let mut last = None;
@@ -87,7 +90,8 @@ pub(super) async fn poll_briefly(
         if !asks_again(last.insert(seen)) || began.elapsed() >= PATIENCE {
             break;
         }
-        sleep(INTERVAL).await;
+        sleep(pause).await;
+        pause = MAX_PAUSE.min(2 * pause);
     }
     last
 }

@@ -67,7 +67,9 @@ fn run(Cli { global, command }: Cli) -> CommandResult {
         Command::Version => print(&format!("meridian {}", cli::version()))?,
         Command::Token => print(&token::run(as_json)?)?,
         Command::Init(args) => print(&block_on(init::run(global, args))??)?,
-        Command::Cert(command) => print(&cert::run(command, as_json)?)?,
+        Command::Cert(command) => print(&cert::run(command, as_json, |directory| {
+            block_on(init::retired_nodes(directory, global))?
+        })?)?,
         Command::Bundle(command) => print(&bundle::run(command, as_json)?)?,
         Command::Backup(command) => {
             block_on(backup::run(global, command))??.as_deref().map_or(Ok(()), print)?

@@ -208,6 +208,11 @@ impl Handle {
         self.state.daemon.status.lock().certificate_lives_ms = lives_ms;
     }
 
+    /// Says in this node's status whether its kernel restarts TCP's slow start after a pause.
+    pub fn report_slow_start(&self, restarts: bool) {
+        self.state.daemon.status.lock().restarts_slow_start = restarts;
+    }
+
     /// Sets the schedule of backups in this node's status, and how many have failed in a row.
     pub fn report_backups(&self, backups: proto::Backups, failed_count: u64) {
         let mut status = self.state.daemon.status.lock();

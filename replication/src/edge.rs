@@ -18,7 +18,7 @@ mod log;
 mod sender;
 mod writer;
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
@@ -32,7 +32,7 @@ use parking_lot::Mutex;
 
 use crate::error::{ReadError, StartError};
 use crate::reads::barrier::BarrierError;
-use crate::reads::catalog::{Catalog, View};
+use crate::reads::catalog::{Catalog, Served, View};
 use crate::reads::freshness::{ProofSource, Prover};
 use crate::reads::leader_clock::Reading;
 use crate::reads::readiness::{NotReady, Readiness};
@@ -61,6 +61,8 @@ struct Inner {
     is_read_only: Arc<AtomicBool>,
     /// From then on the [`Receiver`] alone publishes views, so a copy that loads late is of no use.
     has_heard_upstream: Mutex<bool>,
+    /// What was served in each locked environment when the lock arrived. A copy that began later proves nothing.
+    before_locks: Mutex<BTreeMap<EnvironmentRef, Arc<Served>>>,
 }
 
 /// The writing side of an edge's copy.
@@ -149,6 +151,7 @@ async fn open_as(
         waits_for: Mutex::new("no upstream was asked yet".to_owned()),
         is_read_only: Arc::default(),
         has_heard_upstream: Mutex::new(false),
+        before_locks: Mutex::default(),
     }));
     let writer = Writer::new(edge.0.is_read_only.clone());
     loader::load(log, edge.clone(), &writer)
@@ -215,6 +218,7 @@ impl Receiver {
         }
         let mut changed =
             if std::mem::replace(&mut self.is_in_step, true) { changed } else { before.difference(&view) };
+        self.note_locks(&before, &view, &changed);
         self.keep_newer_releases(&before, &mut view, &mut changed);
         let view = Arc::new(view);
         if !changed.is_empty() || self.marked_at.is_none_or(|at| at.elapsed() >= MARK_INTERVAL) {
@@ -243,6 +247,20 @@ impl Receiver {
     /// The key that an agent follows with. `None` for an edge.
     pub fn key(&self) -> Option<KeyId> {
         self.key
+    }
+
+    /// `told` is the upstream's state.
+    fn note_locks(&self, before: &View, told: &View, changed: &BTreeSet<Vec<u8>>) {
+        let mut before_locks = self.edge.0.before_locks.lock();
+        for key in changed {
+            let Ok(RowKey::Environment(at)) = RowKey::decode(key) else { continue };
+            let created_at_ms = |view: &View| view.directory.environment(&at).map(|it| it.created_at_ms);
+            if !told.directory.is_locked(&at) || created_at_ms(told) != created_at_ms(before) {
+                before_locks.remove(&at);
+            } else if let Some(served) = before.served(&at).filter(|_| !before.directory.is_locked(&at)) {
+                before_locks.insert(at, served.clone());
+            }
+        }
     }
 
     /// Puts back each release that `view` would replace with an older one, and corrects `changed`. A later revision has an
@@ -338,6 +356,11 @@ impl EdgeReplica {
     /// Sets the reason that the readiness check gives while there is no copy.
     pub fn waits_for(&self, why: impl Into<String>) {
         *self.0.waits_for.lock() = why.into();
+    }
+
+    /// What this copy was serving when it learnt of a restore or a recovery, in the environments that are still locked.
+    pub fn before_locks(&self) -> Vec<(EnvironmentRef, Arc<Served>)> {
+        self.0.before_locks.lock().iter().map(|(at, served)| (at.clone(), served.clone())).collect()
     }
 
     pub async fn wait_for_copy(&self) {

@@ -108,6 +108,16 @@ impl Endpoint {
             .and_then(|(host, port)| Some((host, port.parse().ok()?)))
             .expect("an authority ends with its port, as parsing checked")
     }
+
+    /// As it is written, without its region.
+    pub(crate) fn url(&self) -> String {
+        let scheme = match self.scheme {
+            Scheme::Unspecified => "",
+            Scheme::Http => "http://",
+            Scheme::Https => "https://",
+        };
+        format!("{scheme}{}", self.authority)
+    }
 }
 
 impl FromStr for Endpoint {
@@ -160,12 +170,7 @@ impl fmt::Display for Endpoint {
         if let Some(region) = &self.region {
             write!(f, "{region}=")?;
         }
-        f.write_str(match self.scheme {
-            Scheme::Unspecified => "",
-            Scheme::Http => "http://",
-            Scheme::Https => "https://",
-        })?;
-        f.write_str(&self.authority)
+        f.write_str(&self.url())
     }
 }
 

@@ -26,7 +26,7 @@ pub(crate) struct Pool {
     pub(crate) dialer: Arc<Dialer>,
     /// Newest last.
     hinted: Mutex<VecDeque<Arc<Peer>>>,
-    /// The node that took this client's last change: the leader, or a member that forwarded it.
+    /// The node that took this client's last change: the leader, or a member that forwarded it. At first, the nearest member.
     leader: Mutex<Option<Arc<Peer>>>,
     /// The nodes that have an earlier history than another one.
     superseded: Mutex<Vec<Arc<Peer>>>,
@@ -160,6 +160,12 @@ impl Pool {
     /// The nodes behind the endpoints given, in order of rank.
     pub(crate) fn peers(&self) -> impl Iterator<Item = Arc<Peer>> {
         self.endpoints.iter().flat_map(|resolved| resolved.peers())
+    }
+
+    /// The endpoints given, without their regions.
+    pub(crate) fn urls(&self) -> Vec<String> {
+        let url = |endpoint: &Endpoint| Endpoint::clone(endpoint).with(self.dialer.scheme).url();
+        self.endpoints.iter().map(|resolved| url(&resolved.endpoint)).collect()
     }
 
     /// Endpoints without a known address, and the reason.

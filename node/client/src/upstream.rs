@@ -11,8 +11,9 @@ use std::time::Duration;
 use meridian_proto::formats;
 use meridian_proto::relay::agent_call::Request as Call;
 use meridian_proto::relay::{
-    FollowRequest, FollowResponse, PassEventsRequest, PassEventsResponse, ProveRequest, ProveResponse,
-    ReportClientsRequest, ReportUptakeRequest, ReportUptakeResponse, SendEventsRequest,
+    FollowRequest, FollowResponse, OfferDocumentsRequest, OfferDocumentsResponse, PassEventsRequest,
+    PassEventsResponse, ProveRequest, ProveResponse, ReportClientsRequest, ReportUptakeRequest,
+    ReportUptakeResponse, SendEventsRequest,
 };
 use tokio::time::{Instant, timeout_at};
 use tonic::metadata::MetadataValue;
@@ -348,6 +349,11 @@ impl FreshnessProver {
         self.peer().map(|peer| peer.endpoint.clone())
     }
 
+    /// All endpoints that the upstream may use, as URLs.
+    pub fn urls(&self) -> Vec<String> {
+        self.caller.pool.urls()
+    }
+
     /// Tells the open stream, if any, from earlier ones. Behind a balancer they all have one endpoint.
     pub fn stream_number(&self) -> Option<u64> {
         lock(&self.connected).as_ref().map(|connected| connected.stream_number)
@@ -390,6 +396,21 @@ impl FreshnessProver {
     ) -> Result<PassEventsResponse, Error> {
         let send = |stubs: Stubs, request| async move { stubs.relay().pass_events(request).await };
         self.tell(batch, timeout, send).await
+    }
+
+    /// Offers what the copy had before a restore or a recovery, without retries.
+    pub async fn offer_documents(
+        &self,
+        offers: OfferDocumentsRequest,
+        timeout: Duration,
+    ) -> Result<OfferDocumentsResponse, Error> {
+        let send = |stubs: Stubs, request| async move {
+            match self.role {
+                Role::Edge => stubs.relay().offer_documents(request).await,
+                Role::Agent { .. } => stubs.agent().offer_documents(request).await,
+            }
+        };
+        self.tell(offers, timeout, send).await
     }
 
     /// Calls the connected node. A failure does not count against its health.

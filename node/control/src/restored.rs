@@ -20,9 +20,7 @@ pub(crate) fn diagnoses(directory: &Directory) -> impl Iterator<Item = (Environm
         } else {
             format!("{at} has not been published since the cluster was restored or recovered, and its next version lifts lost stops")
         };
-        let advice = format!(
-            "`meridian reconcile {at} --edge URL` repeats the lost kill switches, and `meridian reconcile {at} --waive` gives them up"
-        );
+        let advice = format!("`meridian reconcile {at}` repeats the lost kill switches");
         let diagnosis = if directory.is_locked(at) { Subject::Restore.needs_human(seen, advice) } else { Subject::Restore.warning(seen, advice) };
         (at.clone(), diagnosis)
     })

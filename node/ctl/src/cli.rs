@@ -266,11 +266,12 @@ pub enum Command {
 
     /// Unlock environments after a restore or a recovery, and repeat the kill switches that were lost
     ///
-    /// Edges and agents keep their last version through a restore. The command compares that with the restored one, and
+    /// Edges and agents keep their last version through a restore, and offer it when they reconnect. The command compares
+    /// the newest offer with the restored version, and
     /// stops each flag that is off or stopped there, but on in the restored version or missing from it. It lists all other
     /// differences for you to repeat, and asks before it publishes. Exits with 1 if an environment stays locked.
     #[command(after_help = examples!(
-        "meridian reconcile --edge https://edge-1.example:7400",
+        "meridian reconcile",
         "meridian reconcile shop/production --from lost.json",
         "meridian reconcile shop/staging --waive"
     ))]

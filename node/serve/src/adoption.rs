@@ -22,6 +22,7 @@
 //! | `usage`, `usage_keeper` | the record of their last use |
 //! | `edges` | the same counts from the edges behind this node |
 //! | `local` | what an agent tells its upstream about its clients |
+//! | `offers` | the documents that edges and agents have kept through a restore |
 //!
 //! The counts for rollouts begin at 0 after a restart.
 
@@ -59,6 +60,7 @@ mod history;
 mod ledger;
 mod local;
 mod names;
+mod offers;
 mod poller;
 mod progress;
 mod record;
@@ -79,6 +81,8 @@ pub use denied::DeniedClient;
 pub use edges::{EDGE_LIFETIME_MS, forget_replaced};
 pub use history::{WINDOW_MS, WINDOWS};
 pub use names::MAX_ID_BYTES;
+pub(crate) use offers::Offerer;
+pub use offers::Offers;
 pub use poller::{Holds, Poll};
 pub use progress::discount;
 pub use record::{Delivery, Report, SUDDEN_MS, UNKNOWN_VERSION};
@@ -121,6 +125,7 @@ pub struct AdoptionTracker {
     /// Only a member has records.
     pub usage: Usage,
     pub edges: Arc<Mutex<edges::Edges>>,
+    pub offers: Offers,
     /// The holds of this node's controller. Responses carry them, so that any member can show them.
     pub holds: Mutex<Vec<RolloutHold>>,
     kept: Mutex<Baselines>,
@@ -136,6 +141,7 @@ impl AdoptionTracker {
         let (clients, names, edges, holds, kept) = Default::default();
         let boot = fastrand::u64(1..);
         Arc::new(Self {
+            offers: Offers::new(catalog.clone()),
             catalog,
             clients,
             traffic,
@@ -190,6 +196,7 @@ impl AdoptionTracker {
             loop {
                 ticks.tick().await;
                 self.clients.sweep(running);
+                self.offers.forget_unlocked();
                 self.kept.lock().retain(|at, rollout| parse(at).and_then(|at| running(&at)) == Some(rollout));
             }
         };
@@ -243,6 +250,7 @@ impl AdoptionTracker {
                 let behind = self.edges.lock().ask(&questions);
                 let mut edges = vec![NodeUptake {
                     host: host.trim().to_owned(),
+                    endpoints: upstream.urls(),
                     is_stale: !freshness.is_current(staleness),
                     staleness_ms: staleness.map(crate::millis),
                     traffic: Some(self.traffic.report(MAX_KEYS_OF_EDGE)),
@@ -304,6 +312,9 @@ impl AdoptionTracker {
         if !request.reports.is_empty() {
             return self.take_reports(&request.reports);
         }
+        if !request.offer_of.is_empty() {
+            return UptakeResponse { offer: self.offers.of(&request.offer_of), ..UptakeResponse::default() };
+        }
         let mut kept = self.kept.lock();
         request.kept.into_iter().for_each(|counts| kept.merge(counts));
         let recalled = if request.recall {
@@ -333,6 +344,7 @@ impl AdoptionTracker {
             kept: recalled,
             counted_reports: Vec::new(),
             usage: None,
+            offer: None,
         }
     }
 

@@ -50,7 +50,8 @@ pub enum Command {
 
     /// Renew all certificates in a cluster's directory, with the names and lifetimes that they have
     ///
-    /// Covers nodes, edges and clients, and keeps the authority. Those of nodes also get the names in
+    /// Covers nodes, edges and clients, and keeps the authority. It skips the nodes that the running cluster has removed.
+    /// Those of nodes also get the names in
     /// DIR/public-names.txt. Running nodes load the new files within seconds, without a restart.
     ///
     /// With --dir, --cluster-id and --node it renews only these nodes and the client certificate, with exactly the
@@ -105,11 +106,16 @@ pub struct Order {
     days: u32,
 }
 
-pub fn run(command: Command, as_json: bool) -> anyhow::Result<String> {
+/// `retired_nodes` asks the cluster of a directory which members it has removed.
+pub fn run(
+    command: Command,
+    as_json: bool,
+    retired_nodes: impl FnOnce(&Path) -> anyhow::Result<Vec<u64>>,
+) -> anyhow::Result<String> {
     match command {
         Command::Dev { order, renew } => issue(order, if renew { Ca::Existing } else { Ca::New }, as_json),
         Command::Renew(Renew { directory: Some(directory), days, .. }) => {
-            renew_all(&directory, days, as_json)
+            renew_all(&directory, retired_nodes(&directory), days, as_json)
         }
         Command::Renew(Renew {
             dir: Some(dir),
@@ -127,9 +133,19 @@ pub(crate) fn path_word(path: &Path) -> String {
     shell_word(&path.to_string_lossy()).into_owned()
 }
 
-fn renew_all(directory: &Path, days: Option<u32>, as_json: bool) -> anyhow::Result<String> {
+fn renew_all(
+    directory: &Path,
+    retired: anyhow::Result<Vec<u64>>,
+    days: Option<u32>,
+    as_json: bool,
+) -> anyhow::Result<String> {
     let folder = folder_at(directory)?;
-    let renewal = renewal::renew(&folder, days)?;
+    let mut renewal = renewal::renew(&folder, retired.as_deref().unwrap_or_default(), days)?;
+    if let Err(error) = retired {
+        renewal.warnings.push(format!(
+            "the list may include nodes that were removed, because the cluster has not said which: {error:#}"
+        ));
+    }
     warn(&renewal.warnings);
     Ok(if as_json { view::renewal_json(&renewal) } else { view::renewal_text(&folder, &renewal) })
 }

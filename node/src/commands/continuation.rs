@@ -13,7 +13,7 @@ pub(super) const UNLESS_REHEARSAL: &str = "  In a rehearsal, these steps would h
 pub(super) const LAST_STEPS: &str = "  \
   3. Let in each node that logs \"waiting to be let in\": meridian member add HOST:PORT
   4. If `meridian member list` still shows one voter, give two learners a vote: meridian member promote NODE NODE
-  5. Repeat the lost kill switches, which unlocks the environments: meridian reconcile --edge URL
+  5. Repeat the lost kill switches, which unlocks the environments: meridian reconcile
   6. Check the result: meridian status --wait healthy --check";
 
 #[derive(Debug, Args)]

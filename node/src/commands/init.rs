@@ -44,9 +44,6 @@ const OPERATOR_TOKEN_FILE: &str = "operator-token";
 
 const JOIN_TOKEN_FILE: &str = "join-token";
 
-/// Few, because they share the disk with the log.
-const OWN_BACKUPS_KEPT: u32 = 3;
-
 #[derive(Debug, Args)]
 pub struct Init {
     /// Output directory; must be empty or not exist. With --add, the directory of the cluster
@@ -204,6 +201,11 @@ fn check_sites(nodes: &[Site]) -> anyhow::Result<()> {
     Ok(())
 }
 
+/// Asks the cluster of a directory that `init` has written which members it has removed.
+pub fn retired_nodes(directory: &Path, global: Global) -> BoxFuture<'_, anyhow::Result<Vec<u64>>> {
+    Box::pin(add::retired_nodes(directory, global))
+}
+
 fn is_empty_directory(path: &Path) -> bool {
     fs::read_dir(path).is_ok_and(|mut entries| entries.next().is_none())
 }
@@ -291,8 +293,7 @@ impl Cluster {
         match &self.args.backup {
             Some(url) => format!("\n[backup]\nurl = {}\n", toml::Value::from(url.as_str())),
             None => format!(
-                "\n# These backups are lost with the node's disk. For s3://BUCKET/PREFIX, also raise `keep`.\n\
-                 [backup]\nurl = {}\nkeep = {OWN_BACKUPS_KEPT}\n",
+                "\n# These backups are lost with the node's disk. Prefer s3://BUCKET/PREFIX.\n[backup]\nurl = {}\n",
                 toml::Value::from(config::shared::own_backup_url(&self.data_dir(site)))
             ),
         }

@@ -327,6 +327,11 @@ impl Frontend {
     fn start_rollouts(&self, state: Backend, access: &Arc<Access>, tasks: &Supervisor) -> Option<Writes> {
         let (adoption, stopping) = (access.adoption.clone(), tasks.stopping().clone());
         tasks.spawn("uptake-sweep", Policy::Dispensable, adoption.clone().sweep(stopping.clone()));
+        if let Backend::Edge(replica, upstream) | Backend::Agent(replica, upstream) = &state {
+            let offering =
+                adoption.offers.clone().send_to(upstream.clone(), replica.clone(), stopping.clone());
+            tasks.spawn("offers", Policy::Dispensable, offering);
+        }
         match state {
             Backend::Member(handle) => {
                 let keeping =

@@ -149,6 +149,13 @@ fn advice_leads_a_new_region_into_a_placement_and_out_of_it() {
     let said = shell.follow("meridian drain --region sa-east");
     shell.follow(&advice(&said, "meridian member remove"));
     shell.wait_healthy();
+
+    // The directory still has the removed node, whose address its successor takes.
+    let added =
+        shell.follow("meridian init ./cluster --add 5=sa-east/a@10.4.0.5 --join-token-file ./join-token");
+    assert!(!added.contains("warning"), "{added}");
+    let renewed = shell.follow("meridian cert renew ./cluster");
+    assert!(renewed.contains("node-5/peer.pem") && !renewed.contains("node-4/"), "{renewed}");
 }
 
 #[test]
@@ -172,7 +179,7 @@ fn first_day_files_add_no_node_and_revive_no_token() {
         let file = shell.local(&format!("./cluster/node-{node}/node.toml"));
         let mut settings: toml::Table = fs::read_to_string(&file).unwrap().parse().unwrap();
         settings["auth"]["operator_token_sha256"] = vec![made["sha256"].as_str().unwrap()].into();
-        settings["backup"]["keep"] = 5.into();
+        settings["backup"].as_table_mut().unwrap().insert("keep".to_owned(), 5.into());
         settings.insert("network".to_owned(), toml::toml! { http.deny = ["192.0.2.1"] }.into());
         fs::write(file.replace("node.toml", "running.toml"), settings.to_string()).unwrap();
         shell.follow(&format!("meridian serve --config ./cluster/node-{node}/running.toml"));

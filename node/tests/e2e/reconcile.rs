@@ -5,7 +5,8 @@ use std::fs;
 use serde_json::{Value, json};
 use tempfile::TempDir;
 
-use super::support::{CommandOutput, ManualCluster, meridian, until};
+use super::support::agent::{get, key, wait_fresh};
+use super::support::{CommandOutput, ManualCluster, Node, meridian, until};
 
 fn flags(names: &[&str], limit: u64) -> String {
     let switch = json!({"state": "ENABLED", "variants": {"on": true, "off": false}, "defaultVariant": "on"});
@@ -51,6 +52,22 @@ impl Site {
         node.start_ready();
     }
 
+    /// An agent that follows `upstream`, and its key.
+    fn agent(&self, number: usize, upstream: &str, key_options: &[&str]) -> (Node, String) {
+        let key = key(&self.cluster, key_options);
+        let mut agent = self.cluster.agent(number, upstream, &key);
+        agent.start_ready();
+        (agent, key)
+    }
+
+    /// Repeats a dry run until it prints each part.
+    fn awaits_offers(&self, parts: &[&str]) {
+        until("the offers have come", || {
+            let said = self.run("reconcile --dry-run");
+            parts.iter().all(|part| said.stdout.contains(part))
+        });
+    }
+
     fn gets(&self, at: &str, flag: &str) -> Value {
         self.run(&format!("flag try {at} {flag} id=u1 --output json")).json()["published"]["value"].take()
     }
@@ -78,8 +95,8 @@ fn edge_gives_back_the_lost_stops_and_nothing_else() {
         let said = site.run(line);
         assert!(said.code != 0 || said.stdout.contains("unchanged"), "{said:#?}");
     }
-    let both = ["meridian reconcile pay/live --edge URL", "meridian reconcile pay/live --waive"];
-    site.publish("pay/live", &newest).fails(1, &both);
+    let locked = ["is locked", "`meridian reconcile`"];
+    site.publish("pay/live", &newest).fails(1, &locked);
     site.run("env create pay/new").ok();
     site.publish("pay/new", &newest).ok();
 
@@ -94,13 +111,84 @@ fn edge_gives_back_the_lost_stops_and_nothing_else() {
     for part in ["stop flag/cart", "stop flag/promo", "flag/limit: all users get 5", "not repeated: search"] {
         assert!(unconfirmed.stdout.contains(part), "{part}: {unconfirmed:#?}");
     }
-    site.publish("pay/live", &newest).fails(1, &both);
+    site.publish("pay/live", &newest).fails(1, &locked);
 
     site.run(&format!("{reconcile} --yes")).says(&["pay/live is unlocked", "shop/live is unlocked"]);
     assert_eq!([site.gets("pay/live", "limit"), site.gets("pay/web", "limit")], [10, 5]);
     site.publish("pay/live", &newest).ok();
     assert_eq!(["cart", "promo", "search"].map(|flag| site.gets("pay/live", flag)), [false, false, true]);
     site.run(&reconcile).says(&["no environment is locked"]);
+}
+
+fn has_stop((agent, key): &(Node, String), environment: &str) -> bool {
+    get(agent, &format!("/v1/projects/pay/environments/{environment}/config"), key)
+        .1
+        .contains(r#""defaultVariant":"off""#)
+}
+
+#[test]
+fn agents_offer_the_lost_stops_and_only_a_whole_earlier_copy_counts() {
+    let mut site = Site::new();
+    let in_set = flags(&["cart"], 10).replacen('{', r#"{"metadata":{"flagSetId":"web"},"#, 1);
+    site.run("env create pay/part").ok();
+    site.publish("pay/part", &in_set).ok();
+    let nodes = site.cluster.endpoints();
+    let live = site.agent(0, &nodes, &["pay/live"]);
+    let _unchanged = site.agent(1, &nodes, &["pay/web"]);
+    let part = site.agent(2, &nodes, &["pay/part", "--target", "web"]);
+    let late_key = key(&site.cluster, &["shop/live"]);
+    site.run("backup DIR/backup").ok();
+    site.run("flag stop pay/live cart").ok();
+    site.run("flag stop pay/part cart").ok();
+    until("the agents have the stops", || has_stop(&live, "live") && has_stop(&part, "part"));
+    site.restore();
+    // It has only the restored version, which says nothing about a loss.
+    let mut late = site.cluster.agent(3, &nodes, &late_key);
+    late.start_ready();
+    wait_fresh(&late, 200);
+
+    site.awaits_offers(&[
+        "pay/live, compared with version 2 of the agent at 127.0.0.1 with key",
+        "stop flag/cart",
+        "pay/web, compared with version 1",
+        "that key reads only some of the flags",
+    ]);
+    let unconfirmed = site.run("reconcile pay/live");
+    assert!(unconfirmed.code == 1 && unconfirmed.stderr.contains("--yes"), "{unconfirmed:#?}");
+    let said = site.run("reconcile --yes");
+    for part in [
+        "pay/live is unlocked",
+        "pay/web is unlocked",
+        "pay/part is not reconciled",
+        "shop/live is not reconciled: no edge or agent has offered",
+    ] {
+        assert!(said.code == 1 && said.stdout.contains(part), "{part}: {said:#?}");
+    }
+    site.publish("pay/live", &flags(&["cart", "promo"], 10)).ok();
+    until("the agent has the next version", || {
+        get(&live.0, "/v1/projects/pay/environments/live/config", &live.1).1.contains("promo")
+    });
+    assert!(has_stop(&live, "live"));
+}
+
+#[test]
+fn edge_that_has_lost_its_copy_passes_on_the_offer_of_its_agent() {
+    let mut site = Site::new();
+    let token = site.run("operator create edges --role edge").ok();
+    let mut edge = site.cluster.edge(0, &site.cluster.endpoints(), token.trim());
+    edge.start_ready();
+    let agent = site.agent(0, &format!("http://{}", edge.listen.grpc), &["pay/live"]);
+    site.run("backup DIR/backup").ok();
+    site.run("flag stop pay/live cart").ok();
+    until("the agent has the stop", || has_stop(&agent, "live"));
+    edge.kill();
+    fs::remove_dir_all(&edge.data_dir).unwrap();
+    site.restore();
+    edge.start_ready();
+
+    site.awaits_offers(&["through the edge at 127.0.0.1", "pay/web is not reconciled"]);
+    site.run("reconcile pay/live --yes").says(&["with 1 stop repeated"]);
+    assert_eq!(site.gets("pay/live", "cart"), false);
 }
 
 #[test]

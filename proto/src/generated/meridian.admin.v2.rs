@@ -50,6 +50,31 @@ pub struct Reconciliation {
     #[prost(bool, tag = "3")]
     pub waive: bool,
 }
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOfferRequest {
+    #[prost(string, tag = "1")]
+    pub project: ::prost::alloc::string::String,
+    #[prost(string, tag = "2")]
+    pub environment: ::prost::alloc::string::String,
+    #[prost(uint32, tag = "3")]
+    pub needs: u32,
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOfferResponse {
+    /// Absent if no edge or agent has made an offer yet.
+    #[prost(message, optional, tag = "1")]
+    pub document: ::core::option::Option<Document>,
+    #[prost(uint64, tag = "2")]
+    pub version: u64,
+    /// Such as `the edge at 192.0.2.7`.
+    #[prost(string, tag = "3")]
+    pub holder: ::prost::alloc::string::String,
+    /// The holder's key reads only some of the flags, so the document may lack a stop.
+    #[prost(bool, tag = "4")]
+    pub is_partial: bool,
+}
 /// A whole document.
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1321,7 +1346,7 @@ pub struct DescribeClusterRequest {
     /// Asks for `unstoppable`. An older node ignores this, so it leaves `needs` as it is.
     #[prost(bool, tag = "2")]
     pub count_unstoppable: bool,
-    /// Asks for `voters`, which takes a reader of the whole cluster. An older node ignores this too.
+    /// Asks for `voters` and `retired_nodes`, which takes a reader of the whole cluster. An older node ignores this too.
     #[prost(bool, tag = "3")]
     pub with_settings: bool,
 }
@@ -1394,6 +1419,9 @@ pub struct DescribeClusterResponse {
     pub voters: ::prost::alloc::vec::Vec<VoterSettings>,
     #[prost(string, tag = "11")]
     pub cluster_id: ::prost::alloc::string::String,
+    /// The ids of the members that were removed.
+    #[prost(uint64, repeated, tag = "12")]
+    pub retired_nodes: ::prost::alloc::vec::Vec<u64>,
 }
 /// The requests of the last 5 to 10 seconds, summed over members and edges.
 #[non_exhaustive]
@@ -1476,6 +1504,9 @@ pub struct Edge {
     /// As in `Freshness.staleness_ms`, at its last report.
     #[prost(uint64, optional, tag = "7")]
     pub staleness_ms: ::core::option::Option<u64>,
+    /// The upstreams in its configuration, such as `<https://10.1.0.5:7400`.> Empty for an edge of 0.7.0.
+    #[prost(string, repeated, tag = "8")]
+    pub endpoints: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -3420,6 +3451,32 @@ pub mod admin_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// Revision 6. Returns the newest document that an edge or an agent has offered for a locked environment, as the source of a
+        /// `Reconciliation`. Needs an admin.
+        pub async fn get_offer(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetOfferRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetOfferResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = crate::codec::Prost::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/meridian.admin.v2.AdminService/GetOffer",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("meridian.admin.v2.AdminService", "GetOffer"));
+            self.inner.unary(req, path, codec).await
+        }
         /// Tells whether this node gets on with a `Backup` or a `VerifyAudit` of `meridian.admin.v1`. Needs an admin.
         pub async fn get_progress(
             &mut self,
@@ -4013,6 +4070,17 @@ pub mod admin_service_server {
             request: tonic::Request<super::DescribeClusterRequest>,
         ) -> std::result::Result<
             tonic::Response<super::DescribeClusterResponse>,
+            tonic::Status,
+        > {
+            Err(tonic::Status::unimplemented("Not yet implemented"))
+        }
+        /// Revision 6. Returns the newest document that an edge or an agent has offered for a locked environment, as the source of a
+        /// `Reconciliation`. Needs an admin.
+        async fn get_offer(
+            &self,
+            request: tonic::Request<super::GetOfferRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetOfferResponse>,
             tonic::Status,
         > {
             Err(tonic::Status::unimplemented("Not yet implemented"))
@@ -4874,6 +4942,51 @@ pub mod admin_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = DescribeClusterSvc(inner);
+                        let codec = crate::codec::Prost::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/meridian.admin.v2.AdminService/GetOffer" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetOfferSvc<T: AdminService>(pub Arc<T>);
+                    impl<
+                        T: AdminService,
+                    > tonic::server::UnaryService<super::GetOfferRequest>
+                    for GetOfferSvc<T> {
+                        type Response = super::GetOfferResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetOfferRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as AdminService>::get_offer(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetOfferSvc(inner);
                         let codec = crate::codec::Prost::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

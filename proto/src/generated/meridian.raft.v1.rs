@@ -2337,6 +2337,9 @@ pub struct StatusResponse {
         ::prost::alloc::string::String,
         super::super::admin::v2::SharedSetting,
     >,
+    /// Its kernel has `tcp_slow_start_after_idle` on. False if it cannot tell.
+    #[prost(bool, tag = "114")]
+    pub restarts_slow_start: bool,
 }
 /// A node's schedule of backups.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2525,6 +2528,9 @@ pub struct UptakeRequest {
     /// `project/environment` whose record of use is wanted. Such a request asks for nothing else.
     #[prost(string, tag = "7")]
     pub usage_of: ::prost::alloc::string::String,
+    /// `project/environment` whose best offer is wanted. Such a request asks for nothing else.
+    #[prost(string, tag = "8")]
+    pub offer_of: ::prost::alloc::string::String,
 }
 /// Nested message and enum types in `UptakeRequest`.
 pub mod uptake_request {
@@ -2601,6 +2607,9 @@ pub struct UptakeResponse {
     /// Absent until the member has read the record of its earlier runs.
     #[prost(message, optional, tag = "6")]
     pub usage: ::core::option::Option<Usage>,
+    /// With its document.
+    #[prost(message, optional, tag = "7")]
+    pub offer: ::core::option::Option<super::super::relay::v1::Offer>,
 }
 /// See `serve::adoption::usage`.
 #[derive(Clone, PartialEq, ::prost::Message)]

@@ -119,6 +119,10 @@ impl Fleet {
         self.drained.keys().copied()
     }
 
+    pub fn retired(&self) -> impl Iterator<Item = NodeId> {
+        self.retired.keys().copied()
+    }
+
     /// The time at which a node was removed from the cluster.
     pub fn retired_at_ms(&self, node: NodeId) -> Option<u64> {
         self.retired.get(&node).copied()

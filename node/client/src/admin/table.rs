@@ -338,13 +338,17 @@ calls! {
             message
         });
 
-    /// Like [`Client::describe_cluster`], with digests of the settings that the voters share.
+    /// Like [`Client::describe_cluster`], with digests of the settings that the voters share, and the ids of removed members.
     fn describe_cluster_with_settings() -> DescribeClusterResponse =
         read admin_v2.describe_cluster({
             let mut message = DescribeClusterRequest::default();
             message.with_settings = true;
             message
         });
+
+    /// Returns the newest document that an edge or an agent has kept through a restore or a recovery.
+    fn offer(message: GetOfferRequest) -> GetOfferResponse =
+        patient_read admin_v2.get_offer(message);
 
     /// Raises the cluster's state version. Older programs cannot run the cluster afterwards. It is refused as
     /// `upgrade-needed` while a node is older.

@@ -457,6 +457,7 @@ admin_service_v2! {
     report_look(ReportLookRequest) -> ReportLookResponse;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse;
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse;
+    get_offer(GetOfferRequest) -> GetOfferResponse;
     get_progress(GetProgressRequest) -> GetProgressResponse;
     force_placement(ForcePlacementRequest) -> ForcePlacementResponse;
     set_policy(SetPolicyRequest) -> SetPolicyResponse;

@@ -141,6 +141,13 @@ impl AgentService for Relay {
         Err(Status::unimplemented(""))
     }
 
+    async fn offer_documents(
+        &self,
+        _: Request<OfferDocumentsRequest>,
+    ) -> Result<Response<OfferDocumentsResponse>, Status> {
+        Err(Status::unimplemented(""))
+    }
+
     async fn prove(&self, _: Request<ProveRequest>) -> Result<Response<ProveResponse>, Status> {
         Ok(Response::new(ProveResponse::default()))
     }

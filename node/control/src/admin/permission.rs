@@ -10,11 +10,11 @@ use meridian_proto::admin_v2::amend_request::Amendment;
 use meridian_proto::admin_v2::{
     self, AmendRequest, CompareObjectsRequest, DeleteRequest, DescribeClusterRequest, DescribeObjectsRequest,
     DescribeOperatorsRequest, DescribeRolloutsRequest, DescribeUseRequest, FinishUpgradeRequest,
-    ForcePlacementRequest, GetProgressRequest, GetProjectsRequest, HistoryRequest, IssueKeyRequest,
-    IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest, ListKeyKindsRequest,
-    ListMirrorsRequest, ListSchemasRequest, PassCheckRequest, PurgeRequest, ReportLookRequest,
-    SetIssuerRequest, SetIssuerRuleRequest, SetPolicyRequest, SignOutRequest, TryUserRequest,
-    UndeleteRequest, WriteRequest,
+    ForcePlacementRequest, GetOfferRequest, GetProgressRequest, GetProjectsRequest, HistoryRequest,
+    IssueKeyRequest, IssueTokenRequest, ListDeletedRequest, ListEnvironmentsRequest, ListIssuersRequest,
+    ListKeyKindsRequest, ListMirrorsRequest, ListSchemasRequest, PassCheckRequest, PurgeRequest,
+    ReportLookRequest, SetIssuerRequest, SetIssuerRuleRequest, SetPolicyRequest, SignOutRequest,
+    TryUserRequest, UndeleteRequest, WriteRequest,
 };
 use meridian_serve::auth::{self, PermissionError};
 
@@ -214,6 +214,8 @@ table! {
     TryUserRequest => |request| Environment(Reader, &request.project, &request.environment);
     GetObjectsRequest => |request| Environment(Reader, &request.project, &request.environment);
     ListReferencesRequest => |request| Environment(Reader, &request.project, &request.environment);
+
+    GetOfferRequest => |request| Environment(Admin, &request.project, &request.environment);
 
     ListIdListsRequest => |request| Environment(Reader, &request.project, &request.environment);
     GetIdListRequest => |request| Environment(Reader, &request.project, &request.environment);

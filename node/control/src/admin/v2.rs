@@ -20,6 +20,7 @@ pub(super) mod issuers;
 mod mirrors;
 mod moment;
 mod objects;
+mod offers;
 mod projects;
 pub(crate) mod queue;
 mod schemas;
@@ -65,6 +66,7 @@ calls! {
     report_look(ReportLookRequest) -> ReportLookResponse: mirrors::report_look;
     finish_upgrade(FinishUpgradeRequest) -> FinishUpgradeResponse: finish_upgrade;
     describe_cluster(DescribeClusterRequest) -> DescribeClusterResponse: cluster::describe_cluster;
+    get_offer(GetOfferRequest) -> GetOfferResponse: offers::get_offer;
     get_progress(GetProgressRequest) -> GetProgressResponse: get_progress;
     force_placement(ForcePlacementRequest) -> ForcePlacementResponse: fleet::force_placement;
     set_policy(SetPolicyRequest) -> SetPolicyResponse: rollout::policy::set_policy;

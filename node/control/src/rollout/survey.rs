@@ -69,7 +69,8 @@ pub(super) struct Node {
     pub(super) is_unsteady: bool,
     /// An edge that serves a version which no member knows.
     pub(super) is_ahead: bool,
-    /// Only an edge reports these two.
+    /// Only an edge reports these three.
+    endpoints: Vec<String>,
     is_stale: bool,
     staleness_ms: Option<u64>,
     pub(super) boot: u64,
@@ -115,6 +116,7 @@ impl Node {
             silent_ms: (answer.age_ms >= EDGE_SILENT_MS).then_some(answer.age_ms),
             is_unsteady: false,
             is_ahead: false,
+            endpoints: answer.endpoints,
             is_stale: answer.is_stale,
             staleness_ms: answer.staleness_ms,
             boot: answer.boot,
@@ -264,6 +266,7 @@ impl Survey {
             edge.silent_ms = node.silent_ms;
             edge.is_stale = node.is_stale && node.silent_ms.is_none();
             edge.staleness_ms = node.staleness_ms;
+            edge.endpoints.clone_from(&node.endpoints);
             Some(edge)
         });
         edges.collect()

@@ -203,8 +203,7 @@ pub(crate) enum Conflict {
     StopIsNewer { at: EnvironmentRef, stop: Box<Pin>, target: Version },
     #[error(
         "{0} is locked since the cluster was restored or recovered, because a new version would lift the kill switches that \
-         were lost. An admin repeats them with `meridian reconcile {0} --edge URL`, or gives them up with `meridian reconcile \
-         {0} --waive`"
+         were lost. An admin repeats them with `meridian reconcile`, which unlocks it"
     )]
     Locked(EnvironmentRef),
     #[error("the source for {at} {problem}")]

@@ -2,14 +2,18 @@
 
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
-use clap::{ArgGroup, Args};
+use clap::Args;
 use meridian_api::views::{ChangedObjects, FindingView, Stop};
 use meridian_client::proto::admin_v2::write_request::What;
-use meridian_client::proto::admin_v2::{self, Mode, Reconciliation, WriteRequest, WriteResponse};
+use meridian_client::proto::admin_v2::{
+    self, GetOfferRequest, GetOfferResponse, Mode, Reconciliation, WriteRequest, WriteResponse,
+};
 use meridian_client::proto::config::GetConfigRequest;
 use meridian_client::{Client, Endpoint, Error, Fetched, Options, Secret};
 use serde::Serialize;
+use tokio::time::{Instant, sleep};
 
 use super::{environments, write};
 use crate::error::CommandError;
@@ -21,16 +25,19 @@ use crate::text::{clean, counted};
 use crate::view::View;
 use crate::{findings, input};
 
+/// Edges and agents repeat their offers every 2 s, once they have reconnected.
+const OFFER_PATIENCE: Duration = Duration::from_secs(5);
+const OFFER_POLL_INTERVAL: Duration = Duration::from_millis(250);
+
 #[derive(Clone, Debug, Args)]
-#[command(group(ArgGroup::new("source").required(true).multiple(true).args(["edge", "agent", "from", "waive"])))]
 pub struct Reconcile {
     /// The environments [default: all that are locked]
     #[arg(value_name = "PROJECT/ENV")]
     environments: Vec<EnvironmentName>,
-    /// Read this edge with your token. May be repeated, and the source with the newest version counts
+    /// Read this edge with your token, if it cannot reach the cluster. May be repeated, and the newest version counts
     #[arg(long, value_name = "URL", value_parser = Parsed::<Endpoint>::new())]
     edge: Vec<Endpoint>,
-    /// Read this agent with its SDK key. May be repeated
+    /// Read this agent with its SDK key, if it cannot reach the cluster. May be repeated
     #[arg(long, value_name = "URL", value_parser = Parsed::<Endpoint>::new(), requires = "sdk_key")]
     agent: Vec<Endpoint>,
     /// The SDK key of the agents
@@ -104,8 +111,9 @@ pub(crate) async fn run(
     let mut holders = holders(options, &args)?;
     let mut report = Report::default();
     let mut requests = Vec::new();
+    let offers_due = Instant::now() + OFFER_PATIENCE;
     for at in &environments {
-        match plan(client, at, &args, &mut holders).await {
+        match plan(client, at, &args, &mut holders, offers_due).await {
             Ok((request, planned)) => {
                 requests.push(request);
                 report.environments.push(planned);
@@ -134,12 +142,15 @@ pub(crate) async fn run(
         "{} could not be reconciled",
         counted(report.locked.len(), "environment")
     ));
-    let token = if args.edge.is_empty() {
-        ""
+    let first = if !args.edge.is_empty() {
+        "an edge needs a token from `meridian operator create`, and not the cluster's first one; otherwise name another source"
+    } else if args.agent.is_empty() && args.from.is_none() && !args.waive {
+        "repeat the command once your edges and agents have reconnected, or name a source with --edge, --agent or --from"
     } else {
-        "an edge needs a token from `meridian operator create`, and not the cluster's first one; otherwise "
+        "name another source"
     };
-    Err(error.hint(format!("{token}name another source, or give up the lost kill switches with `meridian reconcile PROJECT/ENV --waive`")).into())
+    let last = "`meridian reconcile PROJECT/ENV --waive` unlocks without a source, and lifts every kill switch that was lost";
+    Err(error.hint(format!("{first}. {last}")).into())
 }
 
 async fn locked(client: &Client) -> Result<Vec<EnvironmentName>, Error> {
@@ -163,6 +174,7 @@ async fn plan(
     at: &EnvironmentName,
     args: &Reconcile,
     holders: &mut [Holder],
+    offers_due: Instant,
 ) -> Result<(WriteRequest, Reconciled), String> {
     let (source, reconciliation) = if args.waive {
         let mut waiver = Reconciliation::default();
@@ -171,6 +183,7 @@ async fn plan(
     } else {
         let (name, reconciliation) = match &args.from {
             Some(path) => read_file(path, at)?,
+            None if holders.is_empty() => read_offer(client, at, offers_due).await?,
             None => read_newest(holders, at).await?,
         };
         (Some(name), reconciliation)
@@ -183,6 +196,35 @@ async fn plan(
     let response = client.write(dry_run).await.map_err(|error| error.to_string())?;
     let planned = Reconciled::new(&request, source, response);
     Ok((request, planned))
+}
+
+/// Waits for a complete offer until it is `due`.
+async fn read_offer(
+    client: &Client,
+    at: &EnvironmentName,
+    due: Instant,
+) -> Result<(String, Reconciliation), String> {
+    let mut request = GetOfferRequest::default();
+    (request.project, request.environment) = at.parts();
+    loop {
+        let GetOfferResponse { document, version, holder, is_partial, .. } =
+            client.offer(request.clone()).await.map_err(|error| error.to_string())?;
+        if document.is_some() && !is_partial {
+            let mut reconciliation = Reconciliation::default();
+            (reconciliation.source, reconciliation.source_version) = (document, version);
+            return Ok((format!("version {version} of {holder}"), reconciliation));
+        }
+        if Instant::now() >= due {
+            return Err(if is_partial {
+                format!(
+                    "only {holder} has offered version {version}, and that key reads only some of the flags"
+                )
+            } else {
+                "no edge or agent has offered what it served before the loss".to_owned()
+            });
+        }
+        sleep(OFFER_POLL_INTERVAL).await;
+    }
 }
 
 fn read_file(path: &Path, at: &EnvironmentName) -> Result<(String, Reconciliation), String> {

@@ -11,11 +11,12 @@ use axum::body::Body;
 use axum::http::Response;
 use bytes::Bytes;
 use futures::StreamExt as _;
+use meridian_model::bounds::MAX_STORED_BYTES;
 use meridian_model::patch::Patch;
 use meridian_model::{Document, KeyHash};
 use meridian_proto::relay::{
-    FollowRequest, ProveRequest, ReportClientsRequest, ReportClientsResponse, SendEventsRequest,
-    SendEventsResponse, agent_service_server,
+    FollowRequest, Offer, OfferDocumentsRequest, ProveRequest, ReportClientsRequest, ReportClientsResponse,
+    SendEventsRequest, SendEventsResponse, agent_service_server,
 };
 use meridian_replication::edge::{Change, Excerpts};
 use meridian_replication::reads::catalog::{Served, Subscription};
@@ -33,7 +34,7 @@ use super::{
     decode, edge,
 };
 use crate::admission::BytePermit;
-use crate::adoption::ClientId;
+use crate::adoption::{ClientId, Offerer};
 use crate::auth::{self, Holder};
 use crate::events::Sender;
 use crate::events::batch::{BATCH_BYTES, BatchError};
@@ -56,6 +57,7 @@ pub(super) const SERVICE: SdkService = SdkService {
         ("Prove", Handler::Upkeep(|caller, body| Box::pin(prove(caller, body)))),
         ("ReportClients", Handler::Upkeep(|caller, body| Box::pin(report_clients(caller, body)))),
         ("SendEvents", Handler::Upkeep(|caller, body| Box::pin(send_events(caller, body)))),
+        ("OfferDocuments", Handler::Upkeep(|caller, body| Box::pin(offer_documents(caller, body)))),
     ],
 };
 
@@ -151,6 +153,28 @@ async fn send_events(caller: &Caller<'_>, body: Body) -> UnaryResult {
     };
     intake.take(at, upload).await?;
     Ok(respond(&SendEventsResponse {}))
+}
+
+async fn offer_documents(caller: &Caller<'_>, body: Body) -> UnaryResult {
+    let (access, reader) = (caller.access, keeper(caller)?);
+    // Anyone can read a key in a page.
+    if access.sender_of(&reader) != Sender::Server {
+        return Err(Status::permission_denied("this key is for pages, so it offers no document"));
+    }
+    let mut claim = access.intake.reserve(reader.claimant(), Some(caller.from), Sender::Server);
+    let bytes = claim.read(body, PREFIX_BYTES + MAX_STORED_BYTES + MAX_SDK_REQUEST_BYTES).await?;
+    super::uploads::check_fields("OfferDocuments", bytes.get(PREFIX_BYTES..).unwrap_or_default())?;
+    let OfferDocumentsRequest { offers } = decode(bytes)?;
+    let view = access.replica.catalog().view();
+    let key = view.directory.key(reader.holder.hash()).ok_or(AccessError::Revoked)?;
+    let from = Offerer {
+        name: format!("the agent at {} with key {}", caller.from.ip(), key.hash.id()),
+        is_partial: key.targets.is_some(),
+        reads: &|at| *at == reader.environment,
+    };
+    // An SDK key must not choose the words that an admin reads.
+    let offers = offers.into_iter().map(|offer| Offer { holder: String::new(), ..offer });
+    Ok(respond(&access.adoption.offers.take(offers.collect(), &from)))
 }
 
 fn sdk_key(caller: &Caller<'_>, call: CallKind) -> Result<Reader, AuthError> {

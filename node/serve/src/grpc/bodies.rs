@@ -37,6 +37,9 @@ const MAX_REQUEST_BYTES: usize = 1 << 20;
 /// The call of an edge that carries a batch of events.
 const PASS_EVENTS: &str = "PassEvents";
 
+/// The call of an edge that carries a stored document, which is no larger than such a batch.
+const OFFER_DOCUMENTS: &str = "OfferDocuments";
+
 /// Fits all that an edge holds of client-side events, and two of the largest batches of servers.
 const OWN_EVENTS_BYTES: usize = 6 * BATCH_BYTES;
 
@@ -47,7 +50,7 @@ const MIN_CHARGE_BYTES: usize = 8 << 10;
 const MAX_SMALL_BYTES: usize = 64 << 10;
 
 /// The queries whose responses can be as large as a document.
-const DOWNLOADS: [&str; 4] = ["GetRelease", "GetPayload", "GetObjects", "ListReferences"];
+const DOWNLOADS: [&str; 5] = ["GetRelease", "GetPayload", "GetObjects", "GetOffer", "ListReferences"];
 
 /// The reservation for the response to any other query: about the longest page of a list.
 const PAGE_BYTES: usize = 512 << 10;
@@ -150,7 +153,7 @@ impl Bodies {
         };
         let length = u32::from_be_bytes(length) as usize;
         let limit = match method {
-            PASS_EVENTS => BATCH_BYTES + MAX_SDK_REQUEST_BYTES,
+            PASS_EVENTS | OFFER_DOCUMENTS => BATCH_BYTES + MAX_SDK_REQUEST_BYTES,
             _ => MAX_REQUEST_BYTES,
         };
         if UPLOADS.contains(&method) {

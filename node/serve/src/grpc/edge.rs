@@ -16,7 +16,9 @@ use meridian_proto::relay::relay_service_server::RelayService;
 use meridian_proto::relay::{
     FollowRequest, FollowResponse, ProveRequest, ProveResponse, ReportUptakeRequest, ReportUptakeResponse,
 };
-use meridian_proto::relay::{PassEventsRequest, PassEventsResponse};
+use meridian_proto::relay::{
+    OfferDocumentsRequest, OfferDocumentsResponse, PassEventsRequest, PassEventsResponse,
+};
 use meridian_proto::{formats, reason};
 use meridian_replication::Replica;
 use meridian_replication::edge::{Patcher, Scope, SendError, Sender};
@@ -24,6 +26,7 @@ use tokio::time::{Instant, sleep_until};
 use tonic::{Code, Extensions, Request, Response, Status};
 
 use super::{Backend, CallKind, lookup, status};
+use crate::adoption::Offerer;
 use crate::auth::{self, Operator, Reason};
 use crate::claimant::Claimant;
 use crate::events;
@@ -128,6 +131,21 @@ impl RelayService for EdgeService {
             .take(at, Upload { body, coding, session_id, sender, key: None, is_counted: true, claim })
             .await?;
         Ok(Response::new(PassEventsResponse { is_kept }))
+    }
+
+    async fn offer_documents(
+        &self,
+        request: Request<OfferDocumentsRequest>,
+    ) -> Result<Response<OfferDocumentsResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let scope = &authorize(&self.access, &extensions)?.token().projects;
+        let address = auth::origin(&extensions).map(|at| at.ip().to_string()).unwrap_or_default();
+        let from = Offerer {
+            name: format!("the edge at {address}"),
+            is_partial: false,
+            reads: &|at| scope.is_empty() || scope.contains(&at.project),
+        };
+        Ok(Response::new(self.access.adoption.offers.take(request.offers, &from)))
     }
 }
 

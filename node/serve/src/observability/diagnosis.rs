@@ -31,6 +31,8 @@ pub enum Subject {
     Disk,
     /// Round trips between voters.
     Latency,
+    /// The kernel's settings on voters.
+    Kernel,
     /// Descriptors and connections.
     Limits,
     Rollouts,
@@ -70,6 +72,7 @@ impl Subject {
             Self::Certificates => ("certificates", "renew-certificates.md"),
             Self::Disk => ("disk", "doctor.md#disk"),
             Self::Latency => ("latency", "doctor.md#latency"),
+            Self::Kernel => ("kernel", "installing.md#kernel-settings"),
             Self::Limits => ("limits", "limits-and-overload.md#how-to-choose"),
             Self::Rollouts => ("rollouts", "alerts/MeridianRolloutHeld.md"),
             Self::Pauses => ("pauses", "doctor.md#pauses"),

@@ -86,10 +86,17 @@ pub async fn run(source: Source, handle: Handle, stopping: CancellationToken) ->
         let looked = source.clone();
         if let Ok(Measured { vitals, certificate_lives_ms }) = offload(move || looked.measure()).await {
             handle.report_certificate_lives(certificate_lives_ms);
+            handle.report_slow_start(restarts_slow_start());
             handle.report_vitals(vitals);
         }
     }
     Ok(())
+}
+
+/// The kernel answers from memory. The setting is that of this network namespace.
+fn restarts_slow_start() -> bool {
+    !cfg!(feature = "simulation")
+        && fs::read_to_string("/proc/sys/net/ipv4/tcp_slow_start_after_idle").is_ok_and(|it| it.trim() != "0")
 }
 
 /// Measures the host of a node that is not running.

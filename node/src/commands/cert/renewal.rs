@@ -38,8 +38,8 @@ enum Kind {
     Client,
 }
 
-/// `days` replaces the lifetime of every certificate.
-pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewal> {
+/// `days` replaces the lifetime of every certificate. The `retired` nodes get none, because another node may have their address.
+pub(super) fn renew(folder: &CertificateDir, retired: &[u64], days: Option<u32>) -> Result<Renewal> {
     let authority_file = folder.authority().certificate;
     let issuer = Issued::read(&authority_file)?;
     let cluster_id: Name =
@@ -53,7 +53,9 @@ pub(super) fn renew(folder: &CertificateDir, days: Option<u32>) -> Result<Renewa
     let public_names = folder.public_names()?;
     let mut certificates = Vec::new();
     let mut warnings = Vec::new();
-    for (files, kind) in candidates(folder)?.into_iter().filter(|(files, _)| files.certificate.exists()) {
+    for (files, kind) in
+        candidates(folder, retired)?.into_iter().filter(|(files, _)| files.certificate.exists())
+    {
         let issued = Issued::read(&files.certificate)?;
         if !issued.names_as_issuer(&issuer) {
             warnings.push(format!(
@@ -122,9 +124,11 @@ pub(super) fn losses(folder: &CertificateDir, order: &CertificateRequest) -> Vec
 }
 
 /// The certificates that the directory may have: of nodes, of edges, and of clients.
-fn candidates(folder: &CertificateDir) -> Result<Vec<(Pair, Kind)>> {
+fn candidates(folder: &CertificateDir, retired: &[u64]) -> Result<Vec<(Pair, Kind)>> {
     let mut candidates = Vec::new();
-    for (node_id, directory) in numbered(folder.path(), "node-")? {
+    for (node_id, directory) in
+        numbered(folder.path(), "node-")?.into_iter().filter(|(id, _)| !retired.contains(id))
+    {
         let files = NodeFiles::within(&directory);
         candidates.extend([(files.public, Kind::Public), (files.peer, Kind::Peer(node_id))]);
     }

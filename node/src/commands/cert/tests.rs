@@ -25,7 +25,7 @@ fn make(directory: &Path, words: &str) -> anyhow::Result<String> {
 fn run_line(line: &str) -> anyhow::Result<String> {
     let command = Command::augment_subcommands(clap::Command::new("cert"));
     let matches = command.try_get_matches_from(line.split(' ')).unwrap();
-    run(Command::from_arg_matches(&matches).unwrap(), true)
+    run(Command::from_arg_matches(&matches).unwrap(), true, |_| Ok(Vec::new()))
 }
 
 fn made() -> (TempDir, CertificateDir) {

@@ -6,10 +6,10 @@
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use anyhow::{Context as _, anyhow, bail, ensure};
 use clap::ValueEnum;
-use meridian_client::Options;
 use meridian_ctl::{Global, OutputFormat};
 use meridian_serve::config::{self, Sources};
 use tempfile::TempDir;
@@ -22,6 +22,7 @@ use crate::commands::token;
 
 mod compare;
 mod known;
+mod running;
 mod secrets;
 mod settings;
 #[cfg(test)]
@@ -56,6 +57,8 @@ struct Addition<'a> {
     directory: PathBuf,
     /// Ordered by id, and never empty.
     nodes: Vec<KnownNode>,
+    /// The ids of the members that the cluster has removed. Empty if it was not asked.
+    retired: Vec<u64>,
 }
 
 /// Returns the text to print.
@@ -64,18 +67,23 @@ pub(super) async fn run(args: &Init, site: &Site, global: Global) -> anyhow::Res
     let root = std::path::absolute(&args.directory).with_context(|| cannot_use(&args.directory))?;
     let role = args.role.unwrap_or_default();
     let kind = if role == Role::Edge { "edge" } else { "node" };
-    let addition = Addition {
+    let mut addition = Addition {
         args,
         site,
         role,
         nodes: known::nodes(&root)?,
+        retired: Vec::new(),
         directory: root.join(format!("{kind}-{}", site.id)),
         cluster: CertificateDir::at(&root),
     };
-    let mut warnings = addition.check()?;
+    addition.check()?;
+    let mut warnings = Vec::new();
     if !args.no_compare {
-        warnings.extend(compare::with_cluster(&addition, global).await?);
+        (addition.retired, warnings) = compare::with_cluster(&root, &addition.nodes, global).await?;
+        // The directory may lack a node that was added elsewhere.
+        addition.check()?;
     }
+    warnings.splice(..0, addition.warnings());
     let unfinished = TempDir::with_prefix_in(".meridian-init-", &root).with_context(|| cannot_use(&root))?;
     let mut settings = match role {
         Role::Edge => settings::of_edge(&addition)?,
@@ -98,7 +106,22 @@ pub(super) fn holds_cluster(directory: &Path) -> bool {
     known::nodes(directory).is_ok()
 }
 
+/// Asks the cluster of a directory which members it has removed. A directory without nodes has no cluster to ask.
+pub(super) async fn retired_nodes(directory: &Path, mut global: Global) -> anyhow::Result<Vec<u64>> {
+    /// Certificates may have expired, and their renewal must not wait long for a cluster that cannot answer.
+    const DEADLINE: Duration = Duration::from_secs(3);
+    let Ok(nodes) = known::nodes(directory) else { return Ok(Vec::new()) };
+    global.deadline = global.deadline.min(DEADLINE);
+    Ok(running::describe(directory, &nodes, global).await?.retired_nodes)
+}
+
 impl Addition<'_> {
+    /// The nodes that are still members. If the directory knows none of them, all its nodes.
+    fn members(&self) -> Vec<&KnownNode> {
+        let members: Vec<_> = self.nodes.iter().filter(|node| !self.retired.contains(&node.id)).collect();
+        if members.is_empty() { self.nodes.iter().collect() } else { members }
+    }
+
     /// The newest node with the ports of the new one. Older ones at that address were replaced before.
     fn predecessor(&self) -> Option<&KnownNode> {
         self.nodes.iter().rfind(|node| node.collides_with(self.site))
@@ -109,28 +132,22 @@ impl Addition<'_> {
         &self.nodes[0]
     }
 
-    /// Those of the known nodes, each with its region.
-    fn endpoints(&self) -> Vec<String> {
-        let scheme = if self.model().settings.contains_key("tls") { "https" } else { "http" };
-        let nodes = self.nodes.iter().take(Options::MAX_ENDPOINTS);
-        nodes.map(|node| format!("{}={scheme}://{}", node.region, node.grpc)).collect()
-    }
-
     fn config_file(&self) -> &'static str {
         if self.role == Role::Edge { EDGE_FILE } else { NODE_FILE }
     }
 
-    /// Checks the site against the known nodes, and returns warnings.
-    fn check(&self) -> anyhow::Result<Vec<String>> {
+    /// Checks the site against the known nodes.
+    fn check(&self) -> anyhow::Result<()> {
         let Self { site, role, directory, nodes, .. } = self;
         let is_edge = *role == Role::Edge;
+        let used_ids = || nodes.iter().map(|node| node.id).chain(self.retired.iter().copied());
         ensure!(
-            is_edge || nodes.iter().all(|node| node.id != site.id),
+            is_edge || used_ids().all(|id| id != site.id),
             "node id {0} is taken, and an id is never used again: choose {1}. If node {0} has lost its disk, follow \
              `meridian help replace-a-lost-node`. If it has never run, start it from {2}, or delete that directory and \
              repeat the command",
             site.id,
-            nodes.iter().map(|node| node.id.saturating_add(1)).max().unwrap_or(1),
+            used_ids().max().unwrap_or(0).saturating_add(1),
             directory.display()
         );
         ensure!(
@@ -155,21 +172,28 @@ impl Addition<'_> {
             model.id,
             model.host
         );
+        Ok(())
+    }
+
+    fn warnings(&self) -> Vec<String> {
+        let Self { site, role, directory, .. } = self;
         let mut warnings = Vec::new();
-        if let Some(node) = self.predecessor() {
+        if let Some(node) = self.predecessor().filter(|node| !self.retired.contains(&node.id)) {
             warnings.push(format!(
                 "node {0} has the same ports at {1}. If node {0} is lost and still a member, run `meridian member remove \
                  {0}` first (`meridian help replace-a-lost-node`). If the address is a mistake, delete {2} and repeat the command",
                 node.id, node.grpc, directory.display()
             ));
         }
-        if !is_edge && model.value("network", "peer").and_then(|peer| peer.get("allow")).is_some() {
+        if *role != Role::Edge
+            && self.model().value("network", "peer").and_then(|peer| peer.get("allow")).is_some()
+        {
             warnings.push(format!(
                 "network.peer.allow is set: make sure that it admits {} on every member",
                 site.host
             ));
         }
-        Ok(warnings)
+        warnings
     }
 
     fn signs(&self) -> bool {

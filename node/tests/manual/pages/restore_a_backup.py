@@ -49,8 +49,7 @@ def backup_is_served_and_locked(site: Site) -> None:
     for node in [1, 2, 3]:
         assert read(site, node) == read_published(site), f"node {node} does not serve the document of the backup"
     assert_refused(site, "meridian publish shop/production flags.json --format flagd", "is locked")
-    get = f'meridian get shop/production --endpoints https://10.{EDGE}.0.5:7400 --token "$(cat restorer.token)"'
-    site.until("the edge knows the new token", lambda: "checkout" in site.run(f"{get} || true"))
+    site.until("the edge has reconnected", lambda: "checkout" in site.run("meridian reconcile --dry-run || true"))
 
 
 def check(site: Site) -> None:

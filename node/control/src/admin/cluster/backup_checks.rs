@@ -63,7 +63,7 @@ fn age(reports: &[NodeReport], leader: &NodeStatus, now_ms: u64) -> Option<Diagn
 }
 
 /// Such as the cluster of `meridian dev`.
-fn is_trial(reports: &[NodeReport]) -> bool {
+pub(super) fn is_trial(reports: &[NodeReport]) -> bool {
     let is_loopback = |address: &str| address.parse::<SocketAddr>().is_ok_and(|it| it.ip().is_loopback());
     reports.iter().all(|report| is_loopback(&report.member.peer_address))
 }

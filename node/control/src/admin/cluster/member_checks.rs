@@ -1,6 +1,6 @@
 //! Diagnoses each member from its own report.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use meridian_proto::admin::Diagnosis;
 use meridian_replication::{NodeReport, NodeStatus, ServiceState};
@@ -9,6 +9,7 @@ use meridian_serve::observability::diagnosis::{Subject, list, problems_or};
 use meridian_serve::observability::host_checks::{NodeFacts, diagnose};
 
 use super::authority_checks;
+use super::backup_checks::is_trial;
 use super::facts::is_current;
 use super::fork_checks::{KEEP_IT, may_be_recovered};
 
@@ -29,8 +30,27 @@ pub(super) fn diagnoses(reports: &[NodeReport], freshness: Freshness, now_ms: u6
         versions(&answers),
         authority_checks::diagnoses(reports),
         diagnose(&told.collect::<Vec<_>>(), now_ms),
+        Vec::from_iter(slow_start(reports)),
     ]
     .concat()
+}
+
+/// Only voters count, because only a leader sends entries. Within one region, further round trips cost little.
+fn slow_start(reports: &[NodeReport]) -> Option<Diagnosis> {
+    let voters = || reports.iter().filter(|report| report.voter);
+    let regions: BTreeSet<_> = voters().map(|report| &report.member.region).collect();
+    let restarting = voters().filter(|report| report.status.as_ref().is_ok_and(|it| it.restarts_slow_start));
+    let ids: Vec<_> = restarting.map(|report| report.node_id).collect();
+    (regions.len() > 1 && !ids.is_empty() && !is_trial(reports)).then(|| {
+        Subject::Kernel.warning(
+            format!(
+                "node {}: TCP starts slowly after each pause, so a change of a large document takes several round trips \
+                 between regions",
+                list(&ids)
+            ),
+            "run `sysctl -w net.ipv4.tcp_slow_start_after_idle=0` there, and keep that setting in /etc/sysctl.d",
+        )
+    })
 }
 
 fn members(reports: &[NodeReport], freshness: Freshness) -> Vec<Diagnosis> {
@@ -113,6 +133,27 @@ mod tests {
                 is_advised,
                 "{silent} silent"
             );
+        }
+    }
+
+    #[test]
+    fn slow_start_is_a_warning_only_on_voters_that_are_regions_apart() {
+        for (regions, host, restarts, expected) in [
+            (["a", "b", "c"], "10.0.0.1", [true, false, true], Some("node 1")),
+            (["a", "b", "c"], "10.0.0.1", [false, false, true], None),
+            (["a", "a", "c"], "10.0.0.1", [true, true, true], None),
+            (["a", "b", "c"], "127.0.0.1", [true, true, true], None),
+        ] {
+            let mut reports = [1, 2, 3].map(|id| answered(id, Some(1), 3, 90));
+            for ((report, region), restarts) in reports.iter_mut().zip(regions).zip(restarts) {
+                (report.member.region, report.member.peer_address) =
+                    (region.to_owned(), format!("{host}:7401"));
+                report.status.as_mut().unwrap().restarts_slow_start = restarts;
+            }
+            reports[2].voter = false;
+            let warning = slow_start(&reports);
+            let named = warning.as_ref().and_then(|it| it.seen.split(':').next());
+            assert_eq!(named, expected, "{regions:?} at {host}, {restarts:?}");
         }
     }
 

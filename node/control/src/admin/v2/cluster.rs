@@ -60,6 +60,7 @@ pub(super) async fn describe_cluster(
     if request.with_settings {
         caller.has(Role::Reader, None)?;
         response.voters = voter_settings(caller).await;
+        response.retired_nodes = caller.handle().catalog().view().directory.fleet().retired().collect();
     }
     if request.count_unstoppable {
         response.unstoppable = Some(unstoppable::count(caller).await);

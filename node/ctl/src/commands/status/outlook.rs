@@ -64,6 +64,8 @@ struct Edge {
     stale: bool,
     /// `None` if the edge does not know it.
     staleness_ms: Option<u64>,
+    /// The upstreams in its configuration. An edge of 0.7.0 reports none.
+    endpoints: Vec<String>,
 }
 
 #[derive(Serialize)]
@@ -79,18 +81,26 @@ struct Credential {
 
 impl From<DescribeClusterResponse> for Outlook {
     fn from(response: DescribeClusterResponse) -> Self {
-        let edge =
-            |admin_v2::Edge {
-                 name, region, streams, uptime_ms, silent_ms, is_stale, staleness_ms, ..
-             }| Edge {
-                name,
-                region,
-                streams: silent_ms.is_none().then_some(streams),
-                uptime_ms: silent_ms.is_none().then_some(uptime_ms),
-                silent_ms,
-                stale: is_stale,
-                staleness_ms,
-            };
+        let edge = |admin_v2::Edge {
+                        name,
+                        region,
+                        streams,
+                        uptime_ms,
+                        silent_ms,
+                        is_stale,
+                        staleness_ms,
+                        endpoints,
+                        ..
+                    }| Edge {
+            name,
+            region,
+            streams: silent_ms.is_none().then_some(streams),
+            uptime_ms: silent_ms.is_none().then_some(uptime_ms),
+            silent_ms,
+            stale: is_stale,
+            staleness_ms,
+            endpoints,
+        };
         let credential = |credential: admin_v2::ExpiringCredential| Credential {
             id: credential.id,
             environment: Some(credential.environment).filter(|name| !name.is_empty()),

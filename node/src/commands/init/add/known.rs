@@ -4,6 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context as _, ensure};
+use meridian_client::Options;
 use meridian_model::Name;
 use meridian_proto::text;
 use toml::{Table, Value};
@@ -41,6 +42,15 @@ pub(super) fn nodes(directory: &Path) -> anyhow::Result<Vec<KnownNode>> {
     );
     nodes.sort_by_key(|node| node.id);
     Ok(nodes)
+}
+
+/// Each with its region.
+pub(super) fn endpoints<'a>(nodes: impl IntoIterator<Item = &'a KnownNode>) -> Vec<String> {
+    let endpoint = |node: &KnownNode| {
+        let scheme = if node.settings.contains_key("tls") { "https" } else { "http" };
+        format!("{}={scheme}://{}", node.region, node.grpc)
+    };
+    nodes.into_iter().take(Options::MAX_ENDPOINTS).map(endpoint).collect()
 }
 
 /// Does not load the file as a node would, because the files that it names may exist only on the node's machine.

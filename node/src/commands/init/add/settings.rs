@@ -8,11 +8,11 @@ use meridian_serve::config::schema;
 use meridian_serve::config::shared::own_backup_url;
 use toml::{Table, Value};
 
-use super::{Addition, EDGE_TOKEN_FILE};
+use super::{Addition, EDGE_TOKEN_FILE, known};
 use crate::commands::cert::folder::{CertificateDir, NodeFiles, Pair};
 
 pub(super) fn of_node(addition: &Addition<'_>) -> anyhow::Result<Table> {
-    let Addition { site, role, nodes, .. } = addition;
+    let Addition { site, role, .. } = addition;
     let mut settings = common(addition)?;
     settings.remove("founders");
     set(&mut settings, "node_id", i64::try_from(site.id).context("the node id is too large for TOML")?);
@@ -21,7 +21,8 @@ pub(super) fn of_node(addition: &Addition<'_>) -> anyhow::Result<Table> {
     set(table(&mut settings, "advertise"), "peer", site.peer());
     let join = table(&mut settings, "join");
     join.retain(|key, _| key == "token_sha256");
-    let seeds = nodes.iter().map(|node| node.peer.as_str()).filter(|peer| *peer != site.peer());
+    let seeds =
+        addition.members().into_iter().map(|node| node.peer.as_str()).filter(|peer| *peer != site.peer());
     set(join, "seeds", seeds.collect::<Vec<_>>());
     let model = addition.model();
     let of_model =
@@ -46,7 +47,7 @@ pub(super) fn of_edge(addition: &Addition<'_>) -> anyhow::Result<Table> {
     table(&mut settings, "listen").remove("peer");
     let has_tls = model.settings.contains_key("tls");
     let upstream = table(&mut settings, "upstream");
-    set(upstream, "endpoints", addition.endpoints());
+    set(upstream, "endpoints", known::endpoints(addition.members()));
     set(upstream, "token_file", EDGE_TOKEN_FILE);
     if has_tls {
         set(upstream, "ca_file", own_files().authority.display().to_string());

@@ -26,7 +26,7 @@ pub(super) fn json(addition: &Addition<'_>, warnings: &[String], left_out: &[Str
 }
 
 pub(super) fn text(addition: &Addition<'_>, warnings: &[String], left_out: &[String]) -> String {
-    let Addition { args, site, role, directory, nodes, .. } = addition;
+    let Addition { args, site, role, directory, .. } = addition;
     let model = addition.model();
     let is_edge = *role == Role::Edge;
     let mut lines: Vec<_> = warnings.iter().map(|warning| format!("warning: {warning}")).collect();
@@ -44,7 +44,7 @@ pub(super) fn text(addition: &Addition<'_>, warnings: &[String], left_out: &[Str
             site.id,
             shell_word(&file)
         ));
-    } else if nodes.iter().all(|node| node.region != site.region.as_str()) {
+    } else if addition.members().iter().all(|node| node.region != site.region.as_str()) {
         lines
             .push(format!("If `meridian placement show` lists regions, add {} with `--force`.", site.region));
     }

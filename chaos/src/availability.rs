@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use serde::Serialize;
 
+use crate::delays::Delays;
 use crate::fault::Class;
 use crate::percentiles::Percentiles;
 use crate::recording::{
@@ -19,7 +20,7 @@ pub(crate) mod attempts;
 pub(crate) mod confidence;
 pub(crate) mod episodes;
 
-const READ_DEADLINE_US: u64 = 1_000_000;
+pub(crate) const READ_DEADLINE_US: u64 = 1_000_000;
 
 /// Leaves time for an election and a retry.
 const LEADER_DEADLINE_US: u64 = 5_000_000;
@@ -42,6 +43,7 @@ pub(crate) struct Requests {
     /// Requests in flight while all nodes were down.
     pub(crate) in_outages: u64,
     pub(crate) without_majority: Apart,
+    deadline_us: u64,
 }
 
 /// Requests that need a majority, and were in flight while there was none.
@@ -160,7 +162,7 @@ impl Requests {
     fn of(outcomes: impl Iterator<Item = Outcome>, faults: &[Fault], deadline_us: u64) -> Self {
         let outages: Vec<_> = faults.iter().filter_map(Fault::outage_us).collect();
         let without_majority: Vec<_> = faults.iter().filter_map(without_majority_us).collect();
-        let mut requests = Self::default();
+        let mut requests = Self { deadline_us, ..Self::default() };
         for Outcome { intended_us, ended_us, answered, needs_majority } in outcomes {
             let meets = |&(from_us, until_us): &(u64, u64)| intended_us <= until_us && ended_us >= from_us;
             let good = answered == Some(true) && ended_us - intended_us <= deadline_us;
@@ -179,6 +181,15 @@ impl Requests {
         requests.valid.sort_unstable_by_key(|request| request.intended_us);
         requests
     }
+
+    /// Takes each request as good that ran out of time by no more than the machine's delays.
+    pub(crate) fn excused(&self, delays: &Delays) -> Self {
+        let mut requests = self.clone();
+        for request in &mut requests.valid {
+            request.good |= delays.excuses(&(request.intended_us..request.ended_us), self.deadline_us);
+        }
+        requests
+    }
 }
 
 impl Plane {
@@ -188,7 +199,7 @@ impl Plane {
         required: &PlaneRequirements,
         seed: u64,
     ) -> Self {
-        let &Requests { valid: ref requests, refused, in_outages, without_majority } = requests;
+        let &Requests { valid: ref requests, refused, in_outages, without_majority, .. } = requests;
         let valid = requests.len() as u64;
         let good = requests.iter().filter(|request| request.good);
         let latency = Percentiles::of(

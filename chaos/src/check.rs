@@ -6,8 +6,9 @@
 use serde::Serialize;
 
 use crate::clients::environment_name;
+use crate::delays::Miss;
 use crate::document::Digest;
-use crate::recording::Recording;
+use crate::recording::{Application, Recording};
 use crate::verdict::Check;
 
 mod acknowledged;
@@ -38,9 +39,6 @@ pub(crate) struct Finding {
     pub(crate) judged: usize,
     /// Reasons why the check is incomplete.
     pub(crate) undecided: Vec<String>,
-    /// A busy machine alone can break the promise.
-    #[serde(skip)]
-    is_timed: bool,
 }
 
 /// What every report says of a promise.
@@ -80,6 +78,19 @@ pub(crate) fn recording(recording: &Recording) -> Vec<Finding> {
     findings
 }
 
+/// Runs the checks that concern one application, as if the run had no other.
+pub(crate) fn application(recording: &Recording, application: &Application) -> Vec<Finding> {
+    let mut findings = Vec::new();
+    if let Some(sdk) = recording.sdks.iter().find(|sdk| sdk.application == application.id) {
+        findings.extend(stops::check_sdk(recording, sdk));
+        findings.extend(pipeline::check_sdk(recording, sdk));
+    }
+    findings.extend(applications::check_one(recording, application));
+    let own = recording.tallies.iter().filter(|tally| tally.application == application.id);
+    findings.extend(own.map(tallies::finding));
+    findings
+}
+
 /// Describes each violated guarantee.
 pub fn broken(history: &Recording) -> Vec<String> {
     let broken = recording(history).into_iter().filter(|finding| !finding.check.kept);
@@ -88,21 +99,20 @@ pub fn broken(history: &Recording) -> Vec<String> {
 
 impl Finding {
     pub(crate) fn new(promise: impl Into<String>, judged: usize, violations: Vec<String>) -> Self {
-        Self { check: Check::new(promise, violations), judged, undecided: Vec::new(), is_timed: false }
+        Self { check: Check::new(promise, violations), judged, undecided: Vec::new() }
     }
 
-    /// For a promise that has a deadline or a timer in it.
-    pub(crate) fn timed(promise: impl Into<String>, judged: usize, violations: Vec<String>) -> Self {
-        Self { is_timed: true, ..Self::new(promise, judged, violations) }
-    }
-
-    /// Leaves a broken promise undecided if the busy machine may be the cause.
-    pub(crate) fn allow_for_busy_machine(&mut self) {
-        if self.is_timed && !self.check.kept {
-            self.undecided
-                .push(format!("the busy machine may have caused this: {}", self.details().join("; ")));
-            self.check = Check::new(&self.check.promise, [""; 0]);
+    /// For a promise with a deadline. An excused miss leaves it undecided, because nothing shows that it was kept.
+    pub(crate) fn timed(promise: impl Into<String>, judged: usize, misses: Vec<Miss>) -> Self {
+        let texts = |is_excused| {
+            misses.iter().filter(|miss| miss.is_excused == is_excused).map(|miss| miss.text.clone()).collect()
+        };
+        let mut finding = Self::new(promise, judged, texts(false));
+        let excused = Self::new("", 0, texts(true)).details();
+        if !excused.is_empty() {
+            finding.undecided.push(format!("the busy machine may have caused this: {}", excused.join("; ")));
         }
+        finding
     }
 
     pub(crate) fn status(&self) -> Status {

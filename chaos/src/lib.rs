@@ -14,6 +14,7 @@ pub mod check;
 mod clients;
 mod cluster;
 mod daemon;
+mod delays;
 mod disk;
 pub mod doctor;
 mod document;

@@ -8,26 +8,28 @@ use serde::{Serialize, Serializer};
 use crate::availability::attempts::{self, Attempts};
 use crate::availability::episodes::{self, Class};
 use crate::availability::{self, Answer, Plane, Requests};
-use crate::check::applications::{self, Experience};
 use crate::check::pipeline::{self, Progress};
 use crate::check::stops::Stops;
 use crate::check::{self, Finding, Status, watch_gaps};
+use crate::delays::{Delays, Miss};
 use crate::output::Output;
 use crate::percentiles::Percentiles;
 use crate::recording::{Elections, Fault, PlaneRequirements, Recording, Tally};
 use crate::verdict::{Check, Verdict};
 
+mod applications;
 mod coverage;
 mod directory;
 mod html;
 mod junit;
 mod limits;
 mod markdown;
-mod stops;
+mod tables;
 mod text;
 mod timeline;
 mod unjudged;
 
+use applications::Summary;
 use coverage::Requirement;
 pub(crate) use directory::Directory;
 use directory::Files;
@@ -54,6 +56,8 @@ pub(crate) struct Report {
     /// Unix milliseconds.
     pub(crate) started_ms: u64,
     pub(crate) duration_s: f64,
+    /// For how long a busy machine held the run up, in all.
+    pub(crate) delay_ms: u64,
     pub(crate) regions: Vec<String>,
     pub(crate) reads: Plane,
     /// `None` if the run had none.
@@ -61,7 +65,7 @@ pub(crate) struct Report {
     pub(crate) publishes: Plane,
     pub(crate) attempts: Option<Attempts>,
     pub(crate) watch_gaps: Percentiles,
-    pub(crate) applications: Vec<Experience>,
+    pub(crate) applications: Vec<Summary>,
     pub(crate) tallies: Vec<Tally>,
     /// `None` if the scenario stops no flags.
     pub(crate) stops: Option<Stops>,
@@ -120,8 +124,14 @@ impl Report {
         let linearizable = availability::linearizable_reads(recording);
         let classes = episodes::classes(recording, &episodes, &reads.valid, &publishes.valid);
 
+        let (delays, stops, pipeline) =
+            (Delays::of(recording), Stops::of(recording), pipeline::progress(recording));
+        let summary = |application| Summary::of(recording, application, stops.as_ref(), &pipeline);
+        let applications: Vec<Summary> = recording.applications.iter().map(summary).collect();
+
         let mut findings = check::recording(recording);
         let mut requirements = coverage::requirements(recording);
+        requirements.extend(applications.iter().filter_map(Summary::requirement));
         let bounds = &run.requires.write_gap;
         if !bounds.is_empty() {
             let bounded = classes.iter().filter_map(|class| Some((class, bounds.get(&class.name)?)));
@@ -146,7 +156,11 @@ impl Report {
             let plane = Plane::of(requests, &episodes, required, run.seed);
             let (judged, missed, shortfall) = match plane.answer(name, required) {
                 Answer::NotAsked | Answer::Reached => (requests.valid.len(), None, None),
-                Answer::Missed(why) => (requests.valid.len(), Some(why), None),
+                Answer::Missed(text) => {
+                    let excused = Plane::of(&requests.excused(&delays), &episodes, required, run.seed);
+                    let is_excused = excused.answer(name, required) == Answer::Reached;
+                    (requests.valid.len(), Some(Miss { text, is_excused }), None)
+                }
                 Answer::Open(why) => (0, None, Some(why)),
             };
             requirements.push(Requirement::new(format!("the run has enough {name}"), shortfall));
@@ -165,9 +179,6 @@ impl Report {
         });
         let control =
             judge(&publishes, &requires.control, "publishes are as available as required", "publishes");
-        if coverage::busy_machine(recording).is_some() {
-            findings.iter_mut().for_each(Finding::allow_for_busy_machine);
-        }
         for finding in findings.iter().filter(|finding| !finding.undecided.is_empty()) {
             let name = format!("the run decides whether {}", finding.check.promise);
             requirements.push(Requirement::new(name, Some(finding.undecided.join("; "))));
@@ -182,16 +193,17 @@ impl Report {
             build: run.build.clone(),
             started_ms: run.started_ms,
             duration_s,
+            delay_ms: delays.total_us() / 1_000,
             regions: run.regions.clone(),
             reads: data,
             linearizable_reads: linearizable,
             publishes: control,
             attempts,
             watch_gaps: watch_gaps::figures(recording),
-            applications: applications::experiences(recording),
+            applications,
             tallies: recording.tallies.clone(),
-            stops: Stops::of(recording),
-            pipeline: pipeline::progress(recording),
+            stops,
+            pipeline,
             elections: recording.elections.clone(),
             findings,
             requirements,

@@ -27,7 +27,16 @@ macro_rules! shipped {
     };
 }
 
-const ALL: &[Shipped] = &[
+/// The scenarios that users need, the most useful first.
+const FOR_USERS: &[Shipped] = &[
+    shipped!("kill-switch", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
+    shipped!("region-loss"),
+    shipped!("random", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
+    shipped!("ci"),
+];
+
+/// The scenarios that test Meridian itself.
+const OTHERS: &[Shipped] = &[
     shipped!(
         "agent",
         "sdks/application.py",
@@ -37,7 +46,6 @@ const ALL: &[Shipped] = &[
         "sdks/precheck.sh",
         "sdks/requirements.txt"
     ),
-    shipped!("ci"),
     shipped!("common-mode"),
     shipped!("crash-loop"),
     shipped!("expired-certificates"),
@@ -46,7 +54,6 @@ const ALL: &[Shipped] = &[
     shipped!("failover-wan"),
     shipped!("full"),
     shipped!("full-disks"),
-    shipped!("kill-switch", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
     shipped!("leaders"),
     shipped!("one-way"),
     shipped!("outage", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
@@ -56,8 +63,6 @@ const ALL: &[Shipped] = &[
     shipped!("power-loss"),
     shipped!("production", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
     shipped!("ramp", "sdks/application.py", "sdks/precheck.sh", "sdks/ramp.py", "sdks/requirements.txt"),
-    shipped!("random", "sdks/outage.py", "sdks/precheck.sh", "sdks/requirements.txt"),
-    shipped!("region-loss"),
     shipped!("rolling-restart"),
     shipped!("rollouts"),
     shipped!(
@@ -95,6 +100,8 @@ const ALL: &[Shipped] = &[
     shipped!("watches"),
 ];
 
+const NAMES_PER_LINE: usize = 4;
+
 /// List the scenarios that this program brings
 #[derive(Clone, Debug, clap::Args)]
 #[non_exhaustive]
@@ -126,12 +133,19 @@ struct Row {
 
 pub fn list(args: &ListArgs) -> anyhow::Result<()> {
     let mut rows = Vec::new();
-    for &Shipped { name, text, .. } in ALL {
+    for &Shipped { name, text, .. } in all() {
         let Scenario { round_s, about, .. } = Scenario::parse(text)?;
         rows.push(Row { name, round_s, about });
     }
-    let lines = rows.iter().map(|Row { name, round_s, about }| format!("{name:<22}{round_s:>4} s  {about}"));
-    args.output.print(&rows, &lines.collect::<Vec<_>>().join("\n"))
+    let (for_users, others) = rows.split_at(FOR_USERS.len());
+    let mut lines: Vec<_> =
+        for_users.iter().map(|Row { name, about, .. }| format!("{name:<13}{about}")).collect();
+    lines.push("\nThese test Meridian itself, and `--output json` describes them:".to_owned());
+    for line in others.chunks(NAMES_PER_LINE) {
+        let names: String = line.iter().map(|row| format!("  {:<20}", row.name)).collect();
+        lines.push(names.trim_end().to_owned());
+    }
+    args.output.print(&rows, &lines.join("\n"))
 }
 
 pub fn copy(args: &CopyArgs) -> anyhow::Result<()> {
@@ -140,10 +154,14 @@ pub fn copy(args: &CopyArgs) -> anyhow::Result<()> {
     Ok(())
 }
 
+fn all() -> impl Iterator<Item = &'static Shipped> {
+    FOR_USERS.iter().chain(OTHERS)
+}
+
 impl Shipped {
     pub(crate) fn named(name: &str) -> Result<&'static Self, UsageError> {
-        ALL.iter().find(|shipped| shipped.name == name).ok_or_else(|| {
-            let names: Vec<&str> = ALL.iter().map(|shipped| shipped.name).collect();
+        all().find(|shipped| shipped.name == name).ok_or_else(|| {
+            let names: Vec<&str> = all().map(|shipped| shipped.name).collect();
             UsageError(format!(
                 "there is no scenario {name:?}: name a file that ends in .toml, or one of {}",
                 names.join(", ")
@@ -184,10 +202,14 @@ mod tests {
     #[test]
     fn every_file_of_the_directory_is_shipped_and_valid() {
         let dir = tempfile::tempdir().unwrap();
-        for shipped in ALL {
+        for shipped in all() {
             Scenario::load(shipped.write(dir.path()).unwrap().to_str().unwrap()).unwrap();
         }
         let source = Path::new(env!("CARGO_MANIFEST_DIR")).join("scenarios");
-        assert_eq!(count_files(dir.path()), count_files(&source), "add the new file to `ALL`");
+        assert_eq!(
+            count_files(dir.path()),
+            count_files(&source),
+            "add the new file to its scenario in this file"
+        );
     }
 }

@@ -96,7 +96,11 @@ fn check_without_recording_is_inconclusive() {
 fn scenarios_are_listed_and_copied_without_overwriting() {
     let home = Home::new();
     let listed: Vec<Value> = serde_json::from_str(&home.chaos(&["list", "--output", "json"]).said).unwrap();
-    assert!(listed.iter().any(|row| row["name"] == "ci"));
+    let text = home.chaos(&["list"]).said;
+    let first: Vec<_> = text.lines().map_while(|line| line.split_whitespace().next()).collect();
+    assert_eq!(first, ["kill-switch", "region-loss", "random", "ci"]);
+    assert!(listed.iter().any(|row| row["name"] == "smoke"));
+    assert!(listed.iter().all(|row| text.split_whitespace().any(|word| row["name"] == word)), "{text}");
     home.chaos(&["copy", "sdks", "own"]).expect(0, "--scenario own/sdks.toml");
     assert!(home.read("own/sdks/application.py").contains("class Statsig"));
     home.write("own/sdks.toml", "mine");
@@ -107,7 +111,7 @@ fn scenarios_are_listed_and_copied_without_overwriting() {
 #[test]
 fn wrong_command_gives_64_and_replaces_earlier_reports() {
     for (words, said) in [
-        (&["--scenario", "cl"][..], "or one of agent, ci, "),
+        (&["--scenario", "cl"][..], "or one of kill-switch, "),
         (&["--scenario", "none.toml"], "cannot read none.toml"),
         (&["--binary", "none"], "give --binary the path"),
         (&["--duration", "soon"], "write a number and s, m or h"),

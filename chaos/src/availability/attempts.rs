@@ -4,6 +4,7 @@ use std::collections::HashMap;
 
 use serde::Serialize;
 
+use crate::delays::{Delays, Miss};
 use crate::recording::{self, Recording};
 
 /// Requests allowed per read.
@@ -24,6 +25,10 @@ pub(crate) struct Attempts {
     pub(crate) steady: Option<f64>,
     /// Requests per read during faults.
     pub(crate) in_faults: Option<f64>,
+    /// The share of the reads that fell into the machine's delays, outside of faults and during them. A client
+    /// repeats a request whose answer is late, so each of these reads excuses one more request.
+    #[serde(skip)]
+    delayed: [f64; 2],
 }
 
 #[derive(Clone, Copy, Default)]
@@ -31,6 +36,7 @@ struct Sum {
     reads: u64,
     attempts: u64,
     answered: u64,
+    delayed_reads: u64,
 }
 
 /// Returns `None` if the recording has no attempt counters.
@@ -41,12 +47,16 @@ pub(crate) fn of(recording: &Recording) -> Option<Attempts> {
             install.dispatched_us <= until_us && heal.acknowledged_us + FAULT_TAIL_US >= from_us
         })
     };
+    let delays = Delays::of(recording);
     let mut last: HashMap<u16, recording::Attempts> = HashMap::new();
     let [mut steady, mut faulty] = [Sum::default(); 2];
     for now in &recording.attempts {
         let Some(before) = last.insert(now.region, *now) else { continue };
         let sum = if is_faulty(before.at_us, now.at_us) { &mut faulty } else { &mut steady };
-        sum.reads += now.reads.saturating_sub(before.reads);
+        let reads = now.reads.saturating_sub(before.reads);
+        sum.reads += reads;
+        sum.delayed_reads += reads * delays.during_us(&(before.at_us..now.at_us))
+            / now.at_us.saturating_sub(before.at_us).max(1);
         sum.attempts += now.attempts.saturating_sub(before.attempts);
         sum.answered += now.answered.saturating_sub(before.answered);
     }
@@ -55,6 +65,7 @@ pub(crate) fn of(recording: &Recording) -> Option<Attempts> {
         answered: (steady.answered + faulty.answered) as f64 / attempts as f64,
         steady: steady.for_each_read(),
         in_faults: faulty.for_each_read(),
+        delayed: [steady, faulty].map(|sum| sum.delayed_reads as f64 / sum.reads.max(1) as f64),
     })
 }
 
@@ -70,16 +81,15 @@ impl Attempts {
         self.steady.or(self.in_faults).is_some()
     }
 
-    pub(crate) fn excesses(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn excesses(&self) -> impl Iterator<Item = Miss> {
         let bounds = [
             (self.steady, MAX_STEADY_RATIO, "while there was no fault"),
             (self.in_faults, MAX_FAULT_RATIO, "during faults"),
         ];
-        let above = bounds
-            .into_iter()
-            .filter_map(|(rate, most, when)| Some((rate.filter(|rate| *rate > most)?, most, when)));
-        above.map(|(rate, most, when)| {
-            format!("{rate:.2} requests for each read {when}, where {most} are allowed")
+        bounds.into_iter().zip(self.delayed).filter_map(|((rate, most, when), delayed)| {
+            let rate = rate.filter(|rate| *rate > most)?;
+            let text = format!("{rate:.2} requests for each read {when}, where {most} are allowed");
+            Some(Miss { text, is_excused: rate - delayed <= most })
         })
     }
 }
@@ -87,7 +97,7 @@ impl Attempts {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::cases::{Case, fault};
+    use crate::check::cases::{Case, fault, late};
 
     #[test]
     fn attempts_are_split_by_fault_time() {
@@ -114,8 +124,15 @@ mod tests {
         let attempts = of(&recording).unwrap_or_else(|| panic!("nothing was counted"));
         assert_eq!((attempts.steady, attempts.in_faults), (Some(1.1), Some(2.5)));
         assert!((attempts.answered - 3_000.0 / 4_700.0).abs() < 1e-9);
-        let reported: Vec<String> = attempts.excesses().collect();
+        let reported: Vec<String> = attempts.excesses().map(|miss| miss.text).collect();
         assert_eq!(reported, ["2.50 requests for each read during faults, where 2 are allowed"]);
         assert_eq!(of(&Recording::default()), None);
+
+        // The excess of half a request takes a delay of half the time from 2 s to 4 s.
+        for (delay_ms, is_excused) in [(2_000..3_000, true), (2_000..2_990, false), (1_000..2_000, false)] {
+            let busy = Recording { reads: vec![late(delay_ms.clone())], ..recording.clone() };
+            let miss = of(&busy).and_then(|attempts| attempts.excesses().next());
+            assert_eq!(miss.map(|miss| miss.is_excused), Some(is_excused), "{delay_ms:?}");
+        }
     }
 }

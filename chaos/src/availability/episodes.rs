@@ -2,11 +2,13 @@
 //! faults, and the lower estimate counts.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use serde::Serialize;
 
 use super::{CONFIDENCE, Request, share};
+use crate::delays::{Delays, Miss};
 use crate::percentiles::Percentiles;
 use crate::random::Random;
 use crate::recording::{Bounds, Fault, FaultOutcome, PublishOutcome, Recording};
@@ -44,18 +46,25 @@ pub(crate) struct Class {
     pub(crate) publishes: Effect,
     /// The longest time between two acknowledged publishes, from the beginning of the fault to its end.
     pub(crate) write_gap: Percentiles,
+    /// The same without the machine's delays.
+    #[serde(skip)]
+    undelayed_write_gap: Percentiles,
 }
 
 impl Class {
     /// Describes each bound that the write gap exceeds.
-    pub(crate) fn excesses(&self, bounds: &Bounds) -> Vec<String> {
-        let Self { name, write_gap, .. } = self;
-        let figures = [("p50", write_gap.p50_ms, bounds.p50_ms), ("p99", write_gap.p99_ms, bounds.p99_ms)];
-        let excess = |(figure, seen_ms, most_ms): (&str, f64, Option<f64>)| {
+    pub(crate) fn excesses(&self, bounds: &Bounds) -> Vec<Miss> {
+        let Self { name, write_gap: gap, undelayed_write_gap: undelayed, .. } = self;
+        let figures = [
+            ("p50", gap.p50_ms, undelayed.p50_ms, bounds.p50_ms),
+            ("p99", gap.p99_ms, undelayed.p99_ms, bounds.p99_ms),
+        ];
+        let excess = |(figure, seen_ms, undelayed_ms, most_ms): (&str, f64, f64, Option<f64>)| {
             let most_ms = most_ms.filter(|most_ms| seen_ms > *most_ms)?;
-            Some(format!(
+            let text = format!(
                 "{name}: {seen_ms:.0} ms without an acknowledged publish ({figure}), at most {most_ms:.0}"
-            ))
+            );
+            Some(Miss { text, is_excused: undelayed_ms <= most_ms })
         };
         figures.into_iter().filter_map(excess).collect()
     }
@@ -136,6 +145,7 @@ pub(crate) fn classes(
     for (index, episode) in episodes.iter().enumerate() {
         classes.entry(&episode.class).or_default().push(index);
     }
+    let delays = Delays::of(recording);
     let class = |(name, indexes): (&str, Vec<usize>)| {
         let effect = |requests: &[Request], tallies: &[Tally]| {
             let bad = indexes.iter().map(|index| tallies[index + 1].bad).sum();
@@ -146,27 +156,36 @@ pub(crate) fn classes(
             let not_recovered = indexes.len() - recovery.count;
             Effect { bad, recovery, not_recovered }
         };
-        let gaps =
-            indexes.iter().filter_map(|index| write_gap(&acknowledged_us, &episodes[*index], episodes));
+        let gaps = |delays: &Delays| {
+            let gap = |index: &usize| write_gap(&acknowledged_us, &episodes[*index], episodes, delays);
+            Percentiles::of(indexes.iter().filter_map(gap))
+        };
         Class {
             name: name.to_owned(),
             installed: indexes.len(),
             reads: effect(reads, &read_tallies),
             publishes: effect(publishes, &publish_tallies),
-            write_gap: Percentiles::of(gaps),
+            write_gap: gaps(&Delays::default()),
+            undelayed_write_gap: gaps(&delays),
         }
     };
     classes.into_iter().map(class).collect()
 }
 
 /// Returns the longest gap between two acknowledgements that overlaps the episode. A gap ends for this episode where a
-/// later fault begins, and counts whole for that fault.
-fn write_gap(acknowledged_us: &[u64], episode: &Episode, all: &[Episode]) -> Option<Duration> {
+/// later fault begins, and counts whole for that fault. The delays are subtracted.
+fn write_gap(
+    acknowledged_us: &[u64],
+    episode: &Episode,
+    all: &[Episode],
+    delays: &Delays,
+) -> Option<Duration> {
     let next = all.iter().find(|next| next.begun_us > episode.healed_us);
     let next_us = next.map_or(u64::MAX, |next| next.begun_us);
     let gaps = acknowledged_us.windows(2).map(|pair| (pair[0], pair[1]));
     let within = gaps.filter(|(from, until)| *until > episode.begun_us && *from < episode.healed_us);
-    within.map(|(from, until)| Duration::from_micros(until.min(next_us) - from)).max()
+    let length = |gap: Range<u64>| Duration::from_micros(gap.end - gap.start - delays.during_us(&gap));
+    within.map(|(from, until)| length(from..until.min(next_us))).max()
 }
 
 /// Returns the time from `from_us` to the first calm period. `requests` are sorted by scheduled time.
@@ -185,7 +204,7 @@ fn recovery_us(requests: &[Request], from_us: u64, end_us: u64) -> Option<u64> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::cases::{Case, acknowledged, unknown};
+    use crate::check::cases::{Case, acknowledged, late, unknown};
 
     fn episode(begun_ms: u64) -> Episode {
         let begun_us = begun_ms * 1_000;
@@ -200,7 +219,9 @@ mod tests {
     #[test]
     fn write_gap_is_longest_overlapping_gap() {
         let acknowledged_us = [8_000, 9_900, 10_800, 11_900, 15_000].map(|ms| ms * 1_000);
-        let gap_ms = |at_ms| write_gap(&acknowledged_us, &episode(at_ms), &[]).map(|gap| gap.as_millis());
+        let gap_ms = |at_ms| {
+            write_gap(&acknowledged_us, &episode(at_ms), &[], &Delays::default()).map(|gap| gap.as_millis())
+        };
         assert_eq!([gap_ms(10_000), gap_ms(8_500), gap_ms(15_000)], [Some(1_100), Some(1_900), None]);
     }
 
@@ -208,7 +229,9 @@ mod tests {
     fn write_gap_leaves_out_the_outage_of_the_next_fault() {
         let acknowledged_us = [10_000, 10_800, 40_000].map(|ms| ms * 1_000);
         let all = [episode(10_000), episode(11_100)];
-        let gap_ms = |index: usize| write_gap(&acknowledged_us, &all[index], &all).map(|gap| gap.as_millis());
+        let gap_ms = |index: usize| {
+            write_gap(&acknowledged_us, &all[index], &all, &Delays::default()).map(|gap| gap.as_millis())
+        };
         assert_eq!([gap_ms(0), gap_ms(1)], [Some(800), Some(29_200)]);
     }
 
@@ -218,6 +241,18 @@ mod tests {
         let recording = Case { publishes, ..Case::default() }.recording();
         let classes = classes(&recording, &[episode(2_000)], &[], &[]);
         assert_eq!(classes[0].write_gap, Percentiles::of([Duration::from_secs(8)]));
+    }
+
+    #[test]
+    fn long_write_gap_is_excused_by_no_more_than_the_delay() {
+        for (most_ms, excused) in [(3_000.0, &[][..]), (2_500.0, &[true]), (2_499.0, &[false])] {
+            let publishes = vec![acknowledged(1, 900..1_000), acknowledged(2, 2_000..4_000)];
+            let recording =
+                Case { publishes, reads: vec![late(2_000..2_500)], ..Case::default() }.recording();
+            let bounds = Bounds { p50_ms: Some(most_ms), p99_ms: None };
+            let misses = classes(&recording, &[episode(2_000)], &[], &[])[0].excesses(&bounds);
+            assert_eq!(misses.iter().map(|miss| miss.is_excused).collect::<Vec<_>>(), excused, "{most_ms}");
+        }
     }
 
     /// One request every 100 ms for 60 s, bad within the given ranges.

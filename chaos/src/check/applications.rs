@@ -9,6 +9,7 @@ use std::time::Duration;
 use serde::Serialize;
 
 use super::{Finding, seconds};
+use crate::delays::Delays;
 use crate::percentiles::Percentiles;
 use crate::recording::{
     Application, ApplicationExit, Ending, Observation, Publish, PublishOutcome, Recording, Seen, StopWait,
@@ -73,23 +74,24 @@ struct Wait {
 }
 
 pub(super) fn check(recording: &Recording) -> Vec<Finding> {
-    let lives = recording.applications.iter().map(|application| Life::of(recording, application));
-    lives.flat_map(|life| [life.exit_finding()].into_iter().chain(life.observation_findings())).collect()
+    recording.applications.iter().flat_map(|application| check_one(recording, application)).collect()
 }
 
-pub(crate) fn experiences(recording: &Recording) -> Vec<Experience> {
-    let experience = |application: &Application| {
-        let life = Life::of(recording, application);
-        Experience {
-            name: application.name.clone(),
-            region: recording.run.regions.get(usize::from(application.region)).cloned().unwrap_or_default(),
-            command: application.command.clone(),
-            log: Application::log_file(&application.name),
-            ending: life.exit.map(|exit| exit.ending),
-            observed: (!life.observations.is_empty()).then(|| life.observed()),
-        }
-    };
-    recording.applications.iter().map(experience).collect()
+pub(super) fn check_one(recording: &Recording, application: &Application) -> Vec<Finding> {
+    let life = Life::of(recording, application);
+    [life.exit_finding()].into_iter().chain(life.observation_findings(&Delays::of(recording))).collect()
+}
+
+pub(crate) fn experience(recording: &Recording, application: &Application) -> Experience {
+    let life = Life::of(recording, application);
+    Experience {
+        name: application.name.clone(),
+        region: recording.run.regions.get(usize::from(application.region)).cloned().unwrap_or_default(),
+        command: application.command.clone(),
+        log: Application::log_file(&application.name),
+        ending: life.exit.map(|exit| exit.ending),
+        observed: (!life.observations.is_empty()).then(|| life.observed()),
+    }
 }
 
 impl<'a> Life<'a> {
@@ -124,7 +126,7 @@ impl<'a> Life<'a> {
         Finding::new(promise, 1, violation.into_iter().collect())
     }
 
-    fn observation_findings(&self) -> Vec<Finding> {
+    fn observation_findings(&self, delays: &Delays) -> Vec<Finding> {
         let Application { name, max_wait_ms: Some(max_wait_ms), .. } = self.application else {
             return Vec::new();
         };
@@ -143,15 +145,17 @@ impl<'a> Life<'a> {
         );
 
         let waits = self.waits();
-        let is_late = |wait: &&Wait| wait.took_us > max_wait_ms.saturating_mul(1_000);
+        let allowed_us = max_wait_ms.saturating_mul(1_000);
+        let is_late = |wait: &&Wait| wait.took_us > allowed_us;
         let late = waits.iter().filter(is_late).map(|wait| {
-            format!(
+            let text = format!(
                 "change {} was acknowledged at {}, and {} after {}, where {max_wait_ms} ms are allowed",
                 wait.counter,
                 seconds(wait.acknowledged_us),
                 if wait.is_seen { "came" } else { "had not come" },
                 seconds(wait.took_us),
-            )
+            );
+            delays.miss(wait.acknowledged_us..wait.acknowledged_us + wait.took_us, allowed_us, text)
         });
         let judged = waits.iter().filter(|wait| wait.is_seen || is_late(wait)).count();
         let mut timely = Finding::timed(
@@ -177,14 +181,16 @@ impl<'a> Life<'a> {
                 exit.dropped
             ));
         }
-        [right, present, timely].into_iter().chain(self.stop_finding(*max_wait_ms)).collect()
+        [right, present, timely].into_iter().chain(self.stop_finding(*max_wait_ms, delays)).collect()
     }
 
     /// Returns `None` for an application that reports no stop.
-    fn stop_finding(&self, max_wait_ms: u64) -> Option<Finding> {
+    fn stop_finding(&self, max_wait_ms: u64, delays: &Delays) -> Option<Finding> {
         let late = self.stop_waits.iter().filter(|wait| wait.took_ms > max_wait_ms).map(|wait| {
             let (at, took_ms) = (seconds(wait.at_us), wait.took_ms);
-            format!("a stop came at {at}, after {took_ms} ms, where {max_wait_ms} ms are allowed")
+            let text = format!("a stop came at {at}, after {took_ms} ms, where {max_wait_ms} ms are allowed");
+            let from_us = wait.at_us.saturating_sub(took_ms.saturating_mul(1_000));
+            delays.miss(from_us..wait.at_us, max_wait_ms.saturating_mul(1_000), text)
         });
         let promise = format!("the application {} sees each stop in time", self.application.name);
         (!self.stop_waits.is_empty()).then(|| Finding::timed(promise, self.stop_waits.len(), late.collect()))

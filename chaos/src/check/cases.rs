@@ -53,6 +53,11 @@ pub(crate) fn read(client: u32, version: u64, ms: Range<u64>) -> Read {
     }
 }
 
+/// A read that left at the end of the range, although it was due at its start.
+pub(crate) fn late(ms: Range<u64>) -> Read {
+    Read { intended_us: ms.start * 1_000, ..read(2, 1, ms.end..ms.end) }
+}
+
 pub(crate) fn linearizable(version: u64, ms: Range<u64>) -> Read {
     Read { demand: Demand::Linearizable, ..read(1, version, ms) }
 }

@@ -90,8 +90,7 @@ pub(super) fn check(recording: &Recording) -> [Finding; 4] {
         ));
     }
     let judged = recording.publishes.len();
-    let mut findings =
-        promises(&violations).map(|check| Finding { check, judged, undecided: Vec::new(), is_timed: false });
+    let mut findings = promises(&violations).map(|check| Finding { check, judged, undecided: Vec::new() });
     findings[0].undecided = undecided;
     if nodes.is_empty() {
         // Only the last promise rests on acknowledgements alone.

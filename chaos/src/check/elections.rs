@@ -12,7 +12,7 @@ pub(super) fn check(recording: &Recording) -> Vec<Finding> {
             format!("{count} elections from {} to {}", seconds(*from_us), seconds(*until_us))
         });
         let promise = format!("the other nodes hold at most {most} elections during {class}");
-        let mut finding = Finding::timed(promise, counted.len(), excesses.collect());
+        let mut finding = Finding::new(promise, counted.len(), excesses.collect());
         if counted.is_empty() {
             finding.undecided.push(format!("no node told its term during {class}"));
         }

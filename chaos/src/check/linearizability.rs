@@ -38,7 +38,6 @@ pub(super) fn check(recording: &Recording) -> Finding {
     }
     let judged = environments.values().map(Vec::len).sum();
     Finding {
-        is_timed: false,
         undecided,
         ..Finding::new("publishes and linearizable reads have one order", judged, violations)
     }

@@ -4,11 +4,13 @@
 //! Times count from a step's acknowledgement. Faults excuse nothing.
 
 use std::collections::HashMap;
+use std::slice;
 
 use serde::Serialize;
 
 use super::stops::{looks_of, name_of};
 use super::{Finding, seconds};
+use crate::delays::{Delays, Miss};
 use crate::recording::{Action, PipelineFlags, Recording, Sdk, Step, Way};
 
 #[cfg(test)]
@@ -32,7 +34,7 @@ pub(crate) struct Progress {
     #[serde(skip)]
     wrong: Vec<String>,
     #[serde(skip)]
-    late: Vec<String>,
+    late: Vec<Miss>,
 }
 
 struct Sighting {
@@ -42,15 +44,27 @@ struct Sighting {
 }
 
 pub(crate) fn progress(recording: &Recording) -> Vec<Progress> {
+    progress_of(recording, &recording.sdks)
+}
+
+pub(super) fn check(recording: &Recording) -> Vec<Finding> {
+    judge(recording, &progress(recording))
+}
+
+pub(super) fn check_sdk(recording: &Recording, sdk: &Sdk) -> Vec<Finding> {
+    judge(recording, &progress_of(recording, slice::from_ref(sdk)))
+}
+
+fn progress_of(recording: &Recording, sdks: &[Sdk]) -> Vec<Progress> {
     // A step that is missing in the history would look like a wrong value.
     if !recording.is_whole() {
         return Vec::new();
     }
-    recording.sdks.iter().map(|sdk| Progress::of(recording, sdk)).collect()
+    let delays = Delays::of(recording);
+    sdks.iter().map(|sdk| Progress::of(recording, sdk, &delays)).collect()
 }
 
-pub(super) fn check(recording: &Recording) -> Vec<Finding> {
-    let all = progress(recording);
+fn judge(recording: &Recording, all: &[Progress]) -> Vec<Finding> {
     let mut findings = Vec::new();
     let looks = all.iter().map(|it| it.looks).sum();
     if looks > 0 {
@@ -75,7 +89,7 @@ pub(super) fn check(recording: &Recording) -> Vec<Finding> {
 }
 
 impl Progress {
-    fn of(recording: &Recording, sdk: &Sdk) -> Self {
+    fn of(recording: &Recording, sdk: &Sdk, delays: &Delays) -> Self {
         let mut acknowledged = Vec::new();
         let mut written = HashMap::from([(PipelineFlags::FIRST, 0)]);
         for step in recording.steps.iter().filter(|step| step.family == sdk.family) {
@@ -110,7 +124,7 @@ impl Progress {
             late: Vec::new(),
         };
         progress.add_times(sdk, &acknowledged, &sightings);
-        progress.add_stops(sdk, &acknowledged, &sightings);
+        progress.add_stops(sdk, &acknowledged, &sightings, delays);
         progress
     }
 
@@ -124,7 +138,7 @@ impl Progress {
         }
     }
 
-    fn add_stops(&mut self, sdk: &Sdk, acknowledged: &[&Step], sightings: &[Sighting]) {
+    fn add_stops(&mut self, sdk: &Sdk, acknowledged: &[&Step], sightings: &[Sighting], delays: &Delays) {
         let (Some(first), Some(last)) = (sightings.first(), sightings.last()) else { return };
         let Sdk { within_ms, .. } = *sdk;
         for (before, step) in acknowledged.iter().enumerate() {
@@ -132,13 +146,15 @@ impl Progress {
                 continue;
             }
             let arrival = sightings.iter().find(|sighting| sighting.steps > before);
-            let wait_ms = arrival.unwrap_or(last).at_us.saturating_sub(step.ended_us) / 1_000;
+            let until_us = arrival.unwrap_or(last).at_us;
+            let wait_ms = until_us.saturating_sub(step.ended_us) / 1_000;
             if wait_ms > within_ms {
-                self.late.push(format!(
+                let text = format!(
                     "{} lacked the stop of {} for {wait_ms} ms, where {within_ms} ms are allowed",
                     self.application,
                     seconds(step.ended_us)
-                ));
+                );
+                self.late.push(delays.miss(step.ended_us..until_us, within_ms * 1_000, text));
             } else if arrival.is_none() {
                 // The run has ended before the stop was due.
                 continue;

@@ -6,6 +6,7 @@ use std::ops::Range;
 
 use super::visibility::due;
 use super::{Finding, seconds};
+use crate::delays::Delays;
 use crate::recording::{PublishOutcome, Recording};
 
 /// The cluster may be well again for this long before a client has found its leader.
@@ -33,14 +34,20 @@ fn pauses(recording: &Recording) -> Vec<Range<u64>> {
 
 fn changes_go_on(recording: &Recording, pauses: &[Range<u64>], within_us: u64) -> Finding {
     let excused: Vec<_> = recording.without_majority.iter().map(|it| (it.from_us, it.until_us)).collect();
-    let late = pauses.iter().filter(|pause| pause.end > due(pause.start, within_us, &excused));
-    let violations = late.map(|pause| {
-        format!("no publish was acknowledged from {} to {}", seconds(pause.start), seconds(pause.end))
+    let delays = Delays::of(recording);
+    let violations = pauses.iter().filter_map(|pause| {
+        let due_us = due(pause.start, within_us, &excused);
+        (pause.end > due_us).then(|| {
+            let (from, until) = (seconds(pause.start), seconds(pause.end));
+            let text = format!("no publish was acknowledged from {from} to {until}");
+            delays.miss(due_us - within_us..pause.end, within_us, text)
+        })
     });
     Finding::timed("a sound majority takes a change in time", pauses.len(), violations.collect())
 }
 
 fn status_tells(recording: &Recording, pauses: &[Range<u64>], within_us: u64) -> Finding {
+    let delays = Delays::of(recording);
     let mut judged = 0;
     let mut violations = Vec::new();
     for pause in pauses.iter().filter(|pause| pause.end - pause.start > within_us) {
@@ -51,11 +58,12 @@ fn status_tells(recording: &Recording, pauses: &[Range<u64>], within_us: u64) ->
         {
             judged += 1;
             if check.has_passed {
-                violations.push(format!(
+                let text = format!(
                     "it passed at {}, and the last change was at {}",
                     seconds(check.from_us),
                     seconds(pause.start)
-                ));
+                );
+                violations.push(delays.miss(pause.start..check.from_us, within_us, text));
             }
         }
     }

@@ -15,7 +15,7 @@ mod tests;
 
 pub(crate) use course::Arrival;
 use course::Course;
-pub(super) use promises::check;
+pub(super) use promises::{check, check_sdk};
 
 /// What the operator and the SDKs experienced.
 #[derive(Clone, Debug, Serialize)]
@@ -51,6 +51,8 @@ pub(crate) struct Wait {
     /// The flag was switched on during the fault, so the SDK may never have had it on.
     #[serde(skip)]
     is_launched_late: bool,
+    #[serde(skip)]
+    stopped_us: u64,
 }
 
 /// An SDK gave a stopped flag as on, after it had it off.
@@ -87,11 +89,25 @@ pub(crate) struct Endurance {
     pub(crate) reconnects: Option<u64>,
 }
 
+impl Wait {
+    /// Whether the history tells if the stop came in time.
+    pub(crate) fn is_judged(&self) -> bool {
+        match self.arrival {
+            Arrival::Came { .. } => true,
+            Arrival::Lacking { after_ms } => after_ms > self.within_ms,
+            Arrival::NeverOn => !self.is_launched_late,
+            Arrival::Unknown => false,
+        }
+    }
+}
+
 impl Stops {
     pub(crate) fn of(recording: &Recording) -> Option<Self> {
-        if recording.sdks.is_empty() && recording.stops.is_empty() {
-            return None;
-        }
+        let has_stops = !recording.sdks.is_empty() || !recording.stops.is_empty();
+        has_stops.then(|| Self::of_sdks(recording, &recording.sdks))
+    }
+
+    fn of_sdks(recording: &Recording, sdks: &[Sdk]) -> Self {
         let mut stops = Self {
             background: recording.backgrounds.first().copied(),
             commands: Vec::new(),
@@ -101,23 +117,23 @@ impl Stops {
             without_majority: recording
                 .connections
                 .iter()
-                .filter_map(|it| endurance(recording, it))
+                .filter_map(|it| endurance(recording, sdks, it))
                 .collect(),
         };
         let mut in_order: Vec<_> = recording.stops.iter().collect();
         in_order.sort_by_key(|stop| (stop.flag, &stop.family));
-        in_order.into_iter().for_each(|stop| stops.add(recording, stop));
-        Some(stops)
+        in_order.into_iter().for_each(|stop| stops.add(recording, sdks, stop));
+        stops
     }
 
-    fn add(&mut self, recording: &Recording, stop: &recording::Stop) {
+    fn add(&mut self, recording: &Recording, sdks: &[Sdk], stop: &recording::Stop) {
         let Some((fault, healed_us)) = fault_at(recording, stop.sent_us) else { return };
         let (flag, family) = (stop.flag, &stop.family);
         let took_ms = (stop.ended_us - stop.sent_us) / 1_000;
         let failure = stop.failure.clone();
         self.commands.push(Command { flag, fault: title(fault), family: family.clone(), took_ms, failure });
         let is_launched_late = fault.class == Class::Backlog.to_string();
-        for sdk in recording.sdks.iter().filter(|sdk| sdk.family == *family) {
+        for sdk in sdks.iter().filter(|sdk| sdk.family == *family) {
             let application = name_of(recording, sdk.application);
             let looks = looks_of(recording, sdk.application);
             let course = match stop.release {
@@ -130,10 +146,17 @@ impl Stops {
                 at_us: relapse.from_us,
                 for_ms: relapse.until_us.map(|until_us| (until_us - relapse.from_us) / 1_000),
             }));
-            let &Sdk { way, within_ms, .. } = sdk;
-            let (fault, family, arrival) = (title(fault), family.clone(), course.arrival);
-            let wait = Wait { flag, fault, application, family, way, within_ms, arrival, is_launched_late };
-            self.waits.push(wait);
+            self.waits.push(Wait {
+                flag,
+                fault: title(fault),
+                application,
+                family: family.clone(),
+                way: sdk.way,
+                within_ms: sdk.within_ms,
+                arrival: course.arrival,
+                is_launched_late,
+                stopped_us: stop.release.map_or(stop.sent_us, |release| release.at_us),
+            });
         }
     }
 }
@@ -154,9 +177,9 @@ fn comeback(recording: &Recording, comeback: &recording::Comeback) -> Option<Com
     })
 }
 
-fn endurance(recording: &Recording, connections: &recording::Connections) -> Option<Endurance> {
+fn endurance(recording: &Recording, sdks: &[Sdk], connections: &recording::Connections) -> Option<Endurance> {
     let &recording::Connections { application, from_us, until_us, opened } = connections;
-    let sdk = recording.sdks.iter().find(|sdk| sdk.application == application)?;
+    let sdk = sdks.iter().find(|sdk| sdk.application == application)?;
     let looks = looks_of(recording, application).filter(|look| (from_us..until_us).contains(&look.at_us));
     let values = looks.clone().flat_map(|look| &look.flags);
     Some(Endurance {

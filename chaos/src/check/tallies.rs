@@ -7,7 +7,7 @@ pub(crate) fn check(recording: &Recording) -> Vec<Finding> {
     recording.tallies.iter().map(finding).collect()
 }
 
-fn finding(tally: &Tally) -> Finding {
+pub(super) fn finding(tally: &Tally) -> Finding {
     let Tally { promise, tried, failed, examples, not_tested, .. } = tally;
     let mut finding = Finding::new(promise, *tried, examples.iter().take(*failed).cloned().collect());
     finding.check.kept = *failed == 0;

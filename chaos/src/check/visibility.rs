@@ -6,6 +6,7 @@
 use std::collections::{BTreeMap, HashMap};
 
 use super::{Finding, environment_name, seconds};
+use crate::delays::Delays;
 use crate::recording::{Fault, FaultOutcome, PublishOutcome, Recording, WatchLink};
 
 pub(super) fn check(recording: &Recording) -> Finding {
@@ -32,6 +33,7 @@ pub(super) fn check(recording: &Recording) -> Finding {
         }
     }
 
+    let delays = Delays::of(recording);
     let (mut judged, mut violations) = (0, Vec::new());
     for ((environment, client), mut watch) in watches {
         watch.given.sort_unstable();
@@ -46,13 +48,14 @@ pub(super) fn check(recording: &Recording) -> Finding {
             if given_us.is_some_and(|at_us| at_us <= due_us) {
                 continue;
             }
-            violations.push(format!(
+            let text = format!(
                 "{}: version {version} was acknowledged at {}, was due at watch {client} by {}, and came {}",
                 environment_name(environment),
                 seconds(acknowledged_us),
                 seconds(due_us),
                 given_us.map_or_else(|| "never".to_owned(), |at_us| format!("at {}", seconds(at_us))),
-            ));
+            );
+            violations.push(delays.miss(due_us - bound_us..given_us.unwrap_or(end_us), bound_us, text));
         }
     }
     let mut finding = Finding::timed(PROMISE, judged, violations);

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::visibility::due;
 use super::{Finding, seconds};
+use crate::delays::Delays;
 use crate::percentiles::Percentiles;
 use crate::recording::{Fault, Recording, WatchLink};
 
@@ -28,15 +29,16 @@ pub(super) fn check(recording: &Recording) -> Finding {
     let outages = recording.faults.iter().filter_map(Fault::outage_us);
     let outages: Vec<_> = outages.map(|(from_us, until_us)| (from_us, until_us + MAX_BACKOFF_US)).collect();
     let gaps = gaps(recording);
-    let late = gaps.iter().filter(|gap| {
-        gap.until_us.unwrap_or(end_us) > due(gap.from_us, within_ms.saturating_mul(1_000), &outages)
-    });
-    let violations = late.map(|&Gap { client, from_us, until_us }| {
-        let until = until_us.map_or_else(|| "the end".to_owned(), seconds);
-        format!(
-            "watch {client} had no node from {} to {until}, where {within_ms} ms are allowed",
-            seconds(from_us)
-        )
+    let (delays, within_us) = (Delays::of(recording), within_ms.saturating_mul(1_000));
+    let violations = gaps.iter().filter_map(|&Gap { client, from_us, until_us }| {
+        let (due_us, ended_us) = (due(from_us, within_us, &outages), until_us.unwrap_or(end_us));
+        (ended_us > due_us).then(|| {
+            let (from, until) = (seconds(from_us), until_us.map_or_else(|| "the end".to_owned(), seconds));
+            let text = format!(
+                "watch {client} had no node from {from} to {until}, where {within_ms} ms are allowed"
+            );
+            delays.miss(due_us - within_us..ended_us, within_us, text)
+        })
     });
     Finding::timed(PROMISE, gaps.len(), violations.collect())
 }

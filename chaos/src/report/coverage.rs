@@ -1,15 +1,10 @@
-//! Finds the gaps that make a run inconclusive: missing faults, missing events, or a late load.
+//! Finds the gaps that make a run inconclusive: missing faults, events or work.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde::Serialize;
 
 use crate::recording::{FaultOutcome, Recording};
-
-/// Longer than a busy machine takes to wake a task.
-const LATE_US: u64 = 50_000;
-
-const MAX_LATE_PERCENT: usize = 1;
 
 const TOO_SHORT: &str =
     "the run ended before the others; give a longer --duration, or lower `requires.faults`";
@@ -58,23 +53,7 @@ pub(super) fn requirements(recording: &Recording) -> Vec<Requirement> {
             is_idle.then_some(idle),
         ));
     }
-
-    if !recording.reads.is_empty() || !recording.publishes.is_empty() {
-        requirements.push(Requirement::new("requests are sent on time", busy_machine(recording)));
-    }
     requirements
-}
-
-/// Returns the evidence that the machine was too busy for the run.
-pub(super) fn busy_machine(recording: &Recording) -> Option<String> {
-    let reads = recording.reads.iter().map(|read| read.sent_us - read.intended_us);
-    let publishes = recording.publishes.iter().map(|publish| publish.sent_us - publish.intended_us);
-    let requests = recording.reads.len() + recording.publishes.len();
-    let late = reads.chain(publishes).filter(|late_us| *late_us > LATE_US).count();
-    let ms = LATE_US / 1_000;
-    (late * 100 > requests * MAX_LATE_PERCENT).then(|| {
-        format!("{late} of {requests} requests were sent more than {ms} ms late: the machine is too busy")
-    })
 }
 
 /// Requires enough proved faults of each class.
@@ -121,8 +100,8 @@ fn faults(recording: &Recording) -> Vec<Requirement> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::check::cases::{Case, fault, read};
-    use crate::recording::{End, Fault, Read, Requirements, Run};
+    use crate::check::cases::{Case, fault};
+    use crate::recording::{End, Fault, Requirements, Run};
 
     #[test]
     fn shortfalls_name_each_coverage_gap() {
@@ -161,13 +140,5 @@ mod tests {
         let requires = Requirements { min_deliveries: 1, ..Requirements::default() };
         let silent = Case { run: Run { requires, ..Run::default() }, ..Case::default() };
         reported(&silent.recording(), &["given 0 releases, of at least 1"]);
-
-        let late = |count| {
-            let read =
-                |number| Read { intended_us: if number < count { 0 } else { 60_000 }, ..read(1, 1, 60..70) };
-            Case { reads: (0..300).map(read).collect(), ..Case::default() }.recording()
-        };
-        reported(&late(3), &[]);
-        reported(&late(4), &["4 of 300 requests"]);
     }
 }

@@ -1,10 +1,11 @@
-//! The report as a self-contained page, with the verdict first.
+//! The report as a self-contained page, with the verdict and the applications first.
 
 use std::fmt::Write as _;
 use std::time::{Duration, UNIX_EPOCH};
 
-use super::text::{APPLICATION_COLUMNS, application_cells, harmful_faults};
-use super::{Report, limits, stops};
+use super::tables::{self, Table};
+use super::text::harmful_faults;
+use super::{Report, limits};
 use crate::availability::attempts::Attempts;
 use crate::availability::{Plane, percent};
 use crate::check::Status;
@@ -35,10 +36,8 @@ pub(super) fn page(report: &Report) -> String {
 <p>{sentence}</p>
 {reasons}</header>
 <main>
-{facts}
-<section class="planes">
-{reads}{linearizable}{publishes}{watches}</section>
-{stops}{applications}<section>
+{applications}{facts}
+{details}{load}<section>
 <h2>Course of the run</h2>
 <div class="wide">{timeline}</div>
 {legend}
@@ -55,15 +54,8 @@ pub(super) fn page(report: &Report) -> String {
         facts = facts(report),
         timeline = report.timeline,
         legend = legend(),
-        reads = plane("Reads", "data plane", &report.reads, &attempts(report)),
-        linearizable = report
-            .linearizable_reads
-            .as_ref()
-            .map(|reads| plane("Linearizable reads", "need the leader", reads, ""))
-            .unwrap_or_default(),
-        publishes = plane("Publishes", "control plane", &report.publishes, ""),
-        watches = watches(&report.watch_gaps),
-        stops = stops::tables(report).iter().map(stops::Table::html).collect::<String>(),
+        details = tables::details(report).iter().map(plain_table).collect::<String>(),
+        load = load(report),
         applications = applications(report),
         limits = limits(report),
         classes = classes(report),
@@ -122,6 +114,27 @@ fn facts(report: &Report) -> String {
     format!("<dl class=\"facts\">\n{}</dl>", items.concat())
 }
 
+/// The figures of the harness's own clients. Beside applications they are folded away, because a reader would take
+/// their "100 %" for a result of those.
+fn load(report: &Report) -> String {
+    let linearizable = report.linearizable_reads.as_ref();
+    let tiles = [
+        plane("Reads", "data plane", &report.reads, &attempts(report)),
+        linearizable
+            .map(|reads| plane("Linearizable reads", "need the leader", reads, ""))
+            .unwrap_or_default(),
+        plane("Publishes", "control plane", &report.publishes, ""),
+        watches(&report.watch_gaps),
+    ];
+    let tiles = format!("<section class=\"planes\">\n{}</section>\n", tiles.concat());
+    if report.applications.is_empty() {
+        return tiles;
+    }
+    format!(
+        "<section>\n<details>\n<summary>Requests of the harness itself</summary>\n{tiles}</details>\n</section>\n"
+    )
+}
+
 /// `more` is extra HTML for this plane.
 fn plane(name: &str, which: &str, plane: &Plane, more: &str) -> String {
     let Plane { valid, bad, refused, in_outages, availability, proved, required, latency, .. } = plane;
@@ -158,7 +171,7 @@ fn plane(name: &str, which: &str, plane: &Plane, more: &str) -> String {
 }
 
 fn attempts(report: &Report) -> String {
-    let Some(Attempts { answered, steady, in_faults }) = report.attempts else { return String::new() };
+    let Some(Attempts { answered, steady, in_faults, .. }) = report.attempts else { return String::new() };
     let rates = [(steady, ""), (in_faults, " during faults")];
     let rates = rates.into_iter().filter_map(|(rate, when)| Some(format!("{:.2}{when}", rate?)));
     let rates = rates.collect::<Vec<_>>().join(", ");
@@ -168,29 +181,32 @@ fn attempts(report: &Report) -> String {
     format!("{rates}<p>Requests answered: {}</p>\n", percent(answered))
 }
 
+/// Colours each row by its verdict, and links its name to the application's log.
 fn applications(report: &Report) -> String {
-    if report.applications.is_empty() {
-        return String::new();
-    }
-    let head = APPLICATION_COLUMNS.map(|column| format!("<th>{column}</th>")).concat();
-    let mut rows = String::new();
-    for application in &report.applications {
-        let cells = application_cells(application).map(|cell| format!("<td>{}</td>", escape(&cell))).concat();
-        let (log, name) = (escape(&application.log), escape(&application.name));
-        let _ = writeln!(rows, "<tr><th scope=\"row\"><a href=\"./{log}\">{name}</a></th>{cells}</tr>");
-    }
+    let Some(table) = tables::applications(report) else { return String::new() };
+    let rows = table.rows.iter().zip(&report.applications).map(|(row, summary)| {
+        let (class, log) = (summary.verdict.to_string().to_lowercase(), escape(&summary.experience.log));
+        let name = format!("<th scope=\"row\"><a href=\"./{log}\">{}</a></th>", escape(&row[0]));
+        format!("<tr class=\"{class}\">{name}{}</tr>\n", cells("td", &row[1..]))
+    });
+    table_section(&table, &rows.collect::<String>())
+}
+
+fn plain_table(table: &Table) -> String {
+    let rows: String = table.rows.iter().map(|row| format!("<tr>{}</tr>\n", cells("td", row))).collect();
+    table_section(table, &rows)
+}
+
+fn table_section(Table { title, head, .. }: &Table, rows: &str) -> String {
     format!(
-        r#"<section>
-<h2>Applications</h2>
-<div class="wide"><table>
-<thead><tr><th></th>{head}</tr></thead>
-<tbody>
-{rows}</tbody>
-</table></div>
-<p class="note">A wait runs from the acknowledgement of a publish until the application evaluates it, also during faults. Older: a value from before one that the application had already.</p>
-</section>
-"#
+        "<section>\n<h2>{title}</h2>\n<div class=\"wide\"><table>\n<thead><tr>{}</tr></thead>\n<tbody>\n{rows}</tbody>\n\
+         </table></div>\n</section>\n",
+        cells("th", head)
     )
+}
+
+fn cells(element: &str, texts: &[String]) -> String {
+    texts.iter().map(|text| format!("<{element}>{}</{element}>", escape(text))).collect()
 }
 
 fn watches(gaps: &Percentiles) -> String {

@@ -1,7 +1,7 @@
 //! Says what a run cannot show, because a reader takes a figure with many nines for a promise about production.
 
 use super::Report;
-use super::html::count;
+use super::html::{count, time};
 use crate::availability::without_majority_us;
 
 pub(super) const TITLE: &str = "What this run cannot show";
@@ -42,6 +42,12 @@ pub(super) fn of(report: &Report) -> Vec<String> {
             "There was no majority for {:.0} s in all. No flag could be stopped then. An SDK with the last change \
              counts as current in that time.",
             lost_us as f64 / 1e6
+        ));
+    }
+    if report.delay_ms > 0 {
+        limits.push(format!(
+            "The machine was busy, and held the run up for {} in all. The measured times include that delay.",
+            time(report.delay_ms as f64)
         ));
     }
     limits

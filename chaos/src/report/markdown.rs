@@ -1,10 +1,11 @@
-//! The report as Markdown, for the summary of a CI job. The reasons against a pass come first.
+//! The report as Markdown, for the summary of a CI job. The applications and the reasons against a pass come first.
 
 use std::fmt::Write as _;
 
 use super::html::{count, time};
-use super::text::{APPLICATION_COLUMNS, application_cells, harmful_faults};
-use super::{Report, limits, stops};
+use super::tables::{self, Table};
+use super::text::harmful_faults;
+use super::{Report, limits};
 use crate::availability::percent;
 use crate::check::Status;
 use crate::output::printable;
@@ -19,6 +20,7 @@ pub(super) fn of(report: &Report) -> String {
         report.seed,
         escape(&report.build)
     );
+    text.extend(tables::applications(report).iter().map(titled));
     for finding in report.findings.iter().filter(|finding| finding.status() == Status::Broken) {
         let details = block(&finding.details().join("\n"));
         let _ = writeln!(text, "**Broken:** {}\n\n{details}", escape(&finding.check.promise));
@@ -27,19 +29,7 @@ pub(super) fn of(report: &Report) -> String {
         let _ = writeln!(text, "**Missing:**\n\n{}", block(&report.shortfalls.join("\n")));
     }
 
-    for stops::Table { title, head, rows } in stops::tables(report) {
-        let rows = rows.iter().map(|row| row.iter().map(|cell| escape(cell)).collect());
-        let _ = write!(text, "**{title}:**\n\n{}", table(head, rows));
-    }
-    let observers = report.applications.iter().filter(|application| application.observed.is_some());
-    let applications = observers.map(|application| {
-        [application.name.clone()]
-            .into_iter()
-            .chain(application_cells(application))
-            .map(|it| escape(&it))
-            .collect()
-    });
-    text += &table(&[&["application"], &APPLICATION_COLUMNS[..]].concat(), applications);
+    text.extend(tables::details(report).iter().map(titled));
     let planes = report.planes().filter_map(|(name, plane)| {
         let shares = [plane.availability?, plane.proved].map(percent);
         let times = [plane.latency.p50_ms, plane.latency.p99_ms].map(time);
@@ -86,6 +76,13 @@ pub(super) fn escape(text: &str) -> String {
 /// An indented code block, which no content can end.
 pub(super) fn block(text: &str) -> String {
     printable(text).lines().map(|line| format!("    {line}\n")).collect()
+}
+
+fn titled(Table { title, head, rows }: &Table) -> String {
+    let escaped = |cells: &Vec<String>| cells.iter().map(|cell| escape(cell)).collect::<Vec<_>>();
+    let head = escaped(head);
+    let head: Vec<&str> = head.iter().map(String::as_str).collect();
+    format!("**{title}:**\n\n{}", table(&head, rows.iter().map(escaped)))
 }
 
 /// Returns nothing without rows.

@@ -195,20 +195,30 @@ fn report_names_each_defect() {
 }
 
 #[test]
-fn busy_machine_decides_no_deadline_and_excuses_no_wrong_answer() {
-    for (defect, verdict) in [
-        (Defect::Nothing, Verdict::Inconclusive),
-        (Defect::Outage, Verdict::Inconclusive),
-        (Defect::Stale, Verdict::Fail),
-        (Defect::Forgotten, Verdict::Fail),
+fn busy_machine_excuses_only_deadlines_that_it_made_the_run_miss() {
+    // Each tenth read leaves this late. A read has one second.
+    for (defect, late_ms, verdict) in [
+        (Defect::Nothing, 100, Verdict::Pass),
+        (Defect::Nothing, 1_000, Verdict::Inconclusive),
+        (Defect::Idle, 100, Verdict::Inconclusive),
+        // These reads fail at once, so no deadline is at issue.
+        (Defect::Outage, 100, Verdict::Fail),
+        (Defect::Stale, 100, Verdict::Fail),
+        (Defect::Forgotten, 100, Verdict::Fail),
     ] {
         let mut recording = Recording::default();
         events(defect).into_iter().for_each(|event| recording.add(event));
-        recording.reads.iter_mut().step_by(10).for_each(|read| read.intended_us -= 100 * MS);
+        recording.reads.iter_mut().skip(1).step_by(10).for_each(|read| read.intended_us -= late_ms * MS);
         let report = Report::of(&recording);
-        assert_eq!(report.verdict, verdict, "{defect:?}");
-        assert!(report.text().contains("the machine is too busy"), "{defect:?}");
+        assert_eq!(report.verdict, verdict, "{defect:?}, {late_ms} ms: {}", report.text());
+        assert_eq!(report.text().contains("the busy machine may have caused"), late_ms == 1_000);
+        assert!(markdown::of(&report).contains("The machine was busy, and held the run up"));
     }
+}
+
+#[test]
+fn run_without_requests_never_passes() {
+    assert_eq!(Report::of(&check::cases::Case::default().recording()).verdict, Verdict::Inconclusive);
 }
 
 #[test]

@@ -78,7 +78,7 @@ fn observations_are_judged_against_the_publishes() {
     ] {
         let recording = recording(&[&[counter(100, 1)], &then[..]].concat());
         assert_eq!(statuses(&recording)[1..], expected, "{then:?}");
-        let seen = experiences(&recording).remove(0).observed.unwrap();
+        let seen = experience(&recording, &recording.applications[0]).observed.unwrap();
         let found = (seen.wrong_values, seen.default_values, seen.older_values, seen.wait.max_ms.round());
         assert_eq!(found, figures, "{then:?}");
         assert_eq!(seen.evaluations, 10 * (1 + then.len() as u64));
@@ -94,7 +94,7 @@ fn stops_are_held_to_the_bound_on_a_wait() {
             ..recording(&[(100, Seen::Counter(1)), (4_000, Seen::Counter(5))])
         };
         assert_eq!(statuses(&recording), [Kept, Kept, Kept, Kept, expected]);
-        let stops = experiences(&recording).remove(0).observed.unwrap().stop_wait;
+        let stops = experience(&recording, &recording.applications[0]).observed.unwrap().stop_wait;
         assert_eq!((stops.count, stops.max_ms.round() as u64), (2, longest_ms));
     }
 }
@@ -106,7 +106,7 @@ fn missing_evidence_leaves_the_run_undecided() {
     for (recording, first) in [(recording(&[]), Kept), (broken_off, NotTested)] {
         assert_eq!(statuses(&recording), [first, NotTested, NotTested, NotTested]);
         assert!(check(&recording).iter().any(|finding| !finding.undecided.is_empty()));
-        assert_eq!(experiences(&recording)[0].observed, None);
+        assert_eq!(experience(&recording, &recording.applications[0]).observed, None);
     }
 }
 

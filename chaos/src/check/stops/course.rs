@@ -33,6 +33,15 @@ pub(super) struct Span {
     pub(super) until_us: Option<u64>,
 }
 
+impl Arrival {
+    pub(crate) fn after_ms(self) -> Option<u64> {
+        match self {
+            Self::Came { after_ms } | Self::Lacking { after_ms } => Some(after_ms),
+            Self::NeverOn | Self::Unknown => None,
+        }
+    }
+}
+
 impl Course {
     pub(super) fn of<'a>(
         looks: impl Iterator<Item = &'a Look>,

@@ -1,12 +1,16 @@
 //! Judges what the operator and the SDKs experienced. A promise without evidence is not tested.
 
+use std::slice;
+
 use super::{
     Arrival, Comeback, Command, Endurance, Relapse, Stops, Wait, fault_at, is_proved, looks_of, name_of,
 };
+use crate::availability::READ_DEADLINE_US;
 use crate::check::{Finding, seconds};
+use crate::delays::{Delays, Miss};
 use crate::drill::flag_name;
 use crate::fault::Class;
-use crate::recording::{Demand, Fault, ReadOutcome, Recording, Sdk, Way};
+use crate::recording::{Demand, Fault, Read, ReadOutcome, Recording, Sdk, Way};
 
 /// For ten minutes without a majority, and so for any shorter time.
 const MAX_RECONNECTS: u64 = 5;
@@ -15,11 +19,26 @@ const RECONNECTS_PERIOD_US: u64 = 600_000_000;
 /// Returns no findings for a run without stops.
 pub(crate) fn check(recording: &Recording) -> Vec<Finding> {
     let Some(stops) = Stops::of(recording) else { return Vec::new() };
+    let (delays, sdks) = (Delays::of(recording), &recording.sdks);
     let mut findings = vec![stops.commands_succeed()];
-    findings.extend(Way::ALL.map(|way| stops.arrive_through(way)));
-    findings.extend([stops.stay(), stops.outlast_comebacks(), values_stay(recording)]);
-    findings.extend([stops.reads_go_on(recording), stops.clients_stay_calm(recording)]);
+    findings.extend(Way::ALL.map(|way| stops.arrive_through(way, &delays)));
+    findings.extend([stops.stay(), stops.outlast_comebacks(), values_stay(recording, sdks)]);
+    findings.push(stops.reads_go_on(&plain_reads_without_majority(recording), &delays));
+    findings.push(stops.clients_stay_calm(recording, sdks));
     findings
+}
+
+/// Leaves out the operator, the nodes and the load.
+pub(crate) fn check_sdk(recording: &Recording, sdk: &Sdk) -> [Finding; 5] {
+    let (delays, sdks) = (Delays::of(recording), slice::from_ref(sdk));
+    let stops = Stops::of_sdks(recording, sdks);
+    [
+        stops.arrive_through(sdk.way, &delays),
+        stops.stay(),
+        values_stay(recording, sdks),
+        stops.reads_go_on(&[], &delays),
+        stops.clients_stay_calm(recording, sdks),
+    ]
 }
 
 impl Stops {
@@ -28,37 +47,39 @@ impl Stops {
             Some(format!("{fault}, {family}: {}", failure.as_ref()?))
         });
         let promise = "a new token stops a flag while the operator reaches a node of the majority";
-        Finding::timed(promise, self.commands.len(), failures.collect())
+        Finding::new(promise, self.commands.len(), failures.collect())
     }
 
-    fn arrive_through(&self, way: Way) -> Finding {
-        let (mut judged, mut violations, mut undecided) = (0, Vec::new(), Vec::new());
-        for Wait { flag, fault, application, within_ms, arrival, is_launched_late, .. } in
-            self.waits.iter().filter(|it| it.way == way)
-        {
-            let late = |how: &str, ms: u64| {
-                format!("{fault}: {application} {how} after {ms} ms, where {within_ms} ms are allowed")
+    fn arrive_through(&self, way: Way, delays: &Delays) -> Finding {
+        let (mut judged, mut misses, mut undecided) = (0, Vec::new(), Vec::new());
+        for wait in self.waits.iter().filter(|it| it.way == way) {
+            let Wait { flag, fault, application, within_ms, stopped_us, .. } = wait;
+            let late = |how: &str, ms: u64, hint: &str| {
+                let text = format!(
+                    "{fault}: {application} {how} after {ms} ms, where {within_ms} ms are allowed{hint}"
+                );
+                delays.miss(*stopped_us..stopped_us + ms * 1_000, within_ms * 1_000, text)
             };
-            match *arrival {
+            judged += usize::from(wait.is_judged());
+            match wait.arrival {
                 Arrival::Came { after_ms } => {
-                    judged += 1;
-                    violations.extend((after_ms > *within_ms).then(|| late("got the stop", after_ms)));
+                    misses.extend((after_ms > *within_ms).then(|| late("got the stop", after_ms, "")));
                 }
-                Arrival::Lacking { after_ms } if after_ms > *within_ms => {
-                    judged += 1;
-                    let (late, flag) = (late("still lacked the stop", after_ms), flag_name(*flag));
-                    violations.push(format!(
-                        "{late}. The application still had {flag} on when it ended, so it may keep a flag's first value: ask the SDK at each use"
-                    ));
+                Arrival::Lacking { after_ms } if wait.is_judged() => {
+                    let hint = format!(
+                        ". The application still had {} on when it ended, so it may keep a flag's first value: ask the SDK at each use",
+                        flag_name(*flag)
+                    );
+                    misses.push(late("still lacked the stop", after_ms, &hint));
                 }
-                Arrival::NeverOn if *is_launched_late => {}
-                Arrival::NeverOn => {
-                    judged += 1;
-                    violations.push(format!(
+                Arrival::NeverOn if wait.is_judged() => {
+                    let text = format!(
                         "{fault}: {application} had the flag off before its stop, although it was on. It may give \
                          the default of its code: print null while the SDK has no value"
-                    ));
+                    );
+                    misses.push(Miss { text, is_excused: false });
                 }
+                Arrival::NeverOn => {}
                 Arrival::Lacking { .. } | Arrival::Unknown => {
                     undecided
                         .push(format!("{fault}: the history does not say when {application} got the stop"));
@@ -66,7 +87,9 @@ impl Stops {
             }
         }
         let promise = format!("a stop reaches each SDK behind its {way} in time");
-        Finding { undecided, ..Finding::timed(promise, judged, violations) }
+        let mut finding = Finding::timed(promise, judged, misses);
+        finding.undecided.extend(undecided);
+        finding
     }
 
     fn stay(&self) -> Finding {
@@ -90,33 +113,32 @@ impl Stops {
         Finding { undecided, ..Finding::new(promise, self.comebacks.len(), violations.collect()) }
     }
 
-    /// Judges the SDKs, and the load's reads that demand no freshness.
-    fn reads_go_on(&self, recording: &Recording) -> Finding {
-        let (mut judged, mut violations, mut undecided) = (0, Vec::new(), Vec::new());
+    /// Judges the SDKs, and these reads of the load.
+    fn reads_go_on(&self, reads: &[&Read], delays: &Delays) -> Finding {
+        let (mut judged, mut misses, mut undecided) = (reads.len(), Vec::new(), Vec::new());
         for Endurance { application, from_us, evaluations, failed_reads, .. } in &self.without_majority {
             judged += evaluations;
             if *failed_reads > 0 {
-                violations.push(format!(
-                    "{failed_reads} reads of {application} failed after {}",
-                    seconds(*from_us)
-                ));
+                let text =
+                    format!("{failed_reads} reads of {application} failed after {}", seconds(*from_us));
+                misses.push(Miss { text, is_excused: false });
             }
             if *evaluations == 0 {
                 undecided.push(format!("{application} printed nothing without a majority"));
             }
         }
-        for read in recording.reads.iter().filter(|read| read.demand == Demand::Any) {
-            if fault_at(recording, read.sent_us).is_some_and(|(fault, _)| is_majority_loss(fault)) {
-                judged += 1;
-                if let ReadOutcome::Failed { reason } = &read.outcome {
-                    violations.push(format!("client {} at {}: {reason}", read.client, seconds(read.sent_us)));
-                }
+        for read in reads {
+            if let ReadOutcome::Failed { reason } = &read.outcome {
+                let text = format!("client {} at {}: {reason}", read.client, seconds(read.sent_us));
+                misses.push(delays.miss(read.intended_us..read.ended_us, READ_DEADLINE_US, text));
             }
         }
-        Finding { undecided, ..Finding::timed("no read fails without a majority", judged, violations) }
+        let mut finding = Finding::timed("no read fails without a majority", judged, misses);
+        finding.undecided.extend(undecided);
+        finding
     }
 
-    fn clients_stay_calm(&self, recording: &Recording) -> Finding {
+    fn clients_stay_calm(&self, recording: &Recording, sdks: &[Sdk]) -> Finding {
         let counted = self.without_majority.iter().filter_map(|it| Some((it, it.reconnects?)));
         let violations =
             counted.clone().filter_map(|(Endurance { application, from_us, until_us, .. }, reconnects)| {
@@ -131,20 +153,21 @@ impl Stops {
         let mut finding = Finding::new(promise, counted.clone().count(), violations.collect());
         let losses =
             recording.faults.iter().filter(|fault| is_proved(fault) && is_majority_loss(fault)).count();
-        if self.without_majority.len() < losses * recording.sdks.len() {
+        if self.without_majority.len() < losses * sdks.len() {
             finding.undecided.push("the connections of an application were not counted".to_owned());
         }
         finding
     }
 }
 
-fn values_stay(recording: &Recording) -> Finding {
-    let defaults = recording.looks.iter().filter(|look| look.flags.contains(&None));
+fn values_stay(recording: &Recording, sdks: &[Sdk]) -> Finding {
+    let looks =
+        recording.looks.iter().filter(|look| sdks.iter().any(|sdk| sdk.application == look.application));
+    let defaults = looks.clone().filter(|look| look.flags.contains(&None));
     let violations =
         defaults.map(|look| format!("{} at {}", name_of(recording, look.application), seconds(look.at_us)));
-    let mut finding =
-        Finding::new("no SDK gives a default value", recording.looks.len(), violations.collect());
-    for Sdk { application, .. } in &recording.sdks {
+    let mut finding = Finding::new("no SDK gives a default value", looks.count(), violations.collect());
+    for Sdk { application, .. } in sdks {
         let name = name_of(recording, *application);
         if looks_of(recording, *application).next().is_none() {
             finding.undecided.push(format!("{name} printed no line such as {{\"meridian_flags\": [true]}}"));
@@ -157,6 +180,11 @@ fn values_stay(recording: &Recording) -> Finding {
         }
     }
     finding
+}
+
+fn plain_reads_without_majority(recording: &Recording) -> Vec<&Read> {
+    let lacks_majority = |at_us| fault_at(recording, at_us).is_some_and(|(fault, _)| is_majority_loss(fault));
+    recording.reads.iter().filter(|read| read.demand == Demand::Any && lacks_majority(read.sent_us)).collect()
 }
 
 fn is_majority_loss(fault: &Fault) -> bool {

@@ -183,13 +183,13 @@ def run_chart(containers):
     made = json.loads(
         meridian("init", "cluster", "--cluster-id=acme", "--join-token", "--profile=wan", *founders, "--output=json")
     )
-    sets = of_kind(render(yaml.safe_load((work / "cluster/values.yaml").read_text())), "StatefulSet")
-    assert {f"{it['metadata']['name']}-0" for it in sets} == {pods[1], pods[2], pods[3]}, "the values of init run other pods"
     environment["MERIDIAN_TOKEN"] = made["operator_token"]
     release.create("meridian-secrets", {"MERIDIAN_JOIN__TOKEN": made["join_token"]})
     for node in [1, 2, 3]:
         release.create(f"meridian-node-{node}", read_files(work / f"cluster/node-{node}"))
-    release.upgrade()
+    # Each pod of the first install becomes ready with these Secrets alone.
+    Release(containers, yaml.safe_load((work / "cluster/values.yaml").read_text())).upgrade()
+    assert containers.running.keys() == {host_of(pods[node]) for node in [1, 2, 3]}, "the values of init run other pods"
     meridian("project", "create", "shop")
     meridian("env", "create", "shop/live")
     publish("1")

@@ -1,6 +1,7 @@
 """Renders the chart with Helm's own engine, and holds its manifests to the schemas of Kubernetes and to each other."""
 
 from pathlib import Path
+from typing import Any
 
 import helm_python as helm
 import kubernetes_validate
@@ -16,7 +17,10 @@ POD_NAME = "statefulset.kubernetes.io/pod-name"
 THREE = {
     "regions": [{"name": name, "nodes": [node]} for node, name in enumerate(["us-east", "eu-west", "ap-south"], 1)],
     "allowUnplacedRegions": True,
+    "image": {"repository": "registry.example.com/meridian"},
 }
+DIGEST = "sha256:" + "0a" * 32
+SLOW_START = "net.ipv4.tcp_slow_start_after_idle"
 MIRROR = {"name": "shop", "args": ["shop/live", "--from=statsig", "--key-file=statsig.key"]}
 EVERYTHING = {
     "regions": [
@@ -24,9 +28,11 @@ EVERYTHING = {
         {"name": "1", "edges": 1},
     ],
     "antiAffinity": "preferred",
+    "commonLabels": {"team": "config", "tier": "1", "release": "all"},
     "edges": {"clusterId": "acme", "serviceType": "LoadBalancer", "envFrom": [{"secretRef": {"name": "sink"}}]},
     "environment": {"MERIDIAN_LOG__FORMAT": "json"},
     "envFrom": [{"secretRef": {"name": "s3"}}],
+    "image": THREE["image"] | {"tag": "ignored", "digest": DIGEST},
     "imagePullSecrets": [{"name": "registry"}],
     "mirrors": [MIRROR, MIRROR | {"name": "1", "nodeSelector": {"egress": "open"}}],
     "networkPolicy": {
@@ -36,11 +42,13 @@ EVERYTHING = {
     },
     "offline": {"node": 8, "args": ["restore", "s3://bucket/backup"]},
     "podAnnotations": {"team": "config"},
+    "podLabels": {"tier": "2", "logs": "true"},
     "podMonitor": {"enabled": True, "labels": {"release": "prometheus"}},
     "priorityClassName": "high",
     "serviceAccount": {"create": True, "annotations": {"eks.amazonaws.com/role-arn": "backups"}},
     "stopped": True,
     "storage": {"size": "1Gi", "className": "fast"},
+    "sysctls": {SLOW_START: "0"},
     "tolerations": [{"key": "config", "operator": "Exists"}],
 }
 
@@ -65,7 +73,7 @@ def render(values=None):
 
 
 def notes(values):
-    return helm.Chart.load(CHART).render(values, name=RELEASE, namespace=NAMESPACE)["meridian/templates/NOTES.txt"]
+    return helm.Chart.load(CHART).render(THREE | values, name=RELEASE, namespace=NAMESPACE)["meridian/templates/NOTES.txt"]
 
 
 def of_kind(manifests, *kinds):
@@ -136,6 +144,22 @@ def check_access(manifests):
         assert str(pod["volumes"]).count(f"'{RELEASE}-node-") == is_member, f"mounts the key of another node: {workload}"
 
 
+def check_admission(manifests: list[dict[str, Any]]) -> None:
+    """What admission policies demand reaches every object and pod, and no field that an upgrade cannot change."""
+    for manifest in manifests:
+        expected = EVERYTHING["commonLabels"] | (EVERYTHING["podMonitor"]["labels"] if manifest["kind"] == "PodMonitor" else {})
+        assert expected.items() <= manifest["metadata"]["labels"].items(), manifest
+    for workload in of_kind(manifests, "StatefulSet", "Job", "Deployment"):
+        spec = workload["spec"]
+        labels, pod = spec["template"]["metadata"]["labels"], spec["template"]["spec"]
+        assert (EVERYTHING["commonLabels"] | EVERYTHING["podLabels"]).items() <= labels.items(), workload
+        assert {f"app.kubernetes.io/{key}" for key in ["name", "instance", "version"]} <= labels.keys(), workload
+        assert "tier" not in str([spec.get("selector"), spec.get("volumeClaimTemplates")]), workload
+        assert pod["containers"][0]["image"] == f"registry.example.com/meridian@{DIGEST}", workload
+        sysctls = [{"name": SLOW_START, "value": "0"}] if workload["kind"] == "StatefulSet" else None
+        assert pod["securityContext"].get("sysctls") == sysctls, workload
+
+
 def check_spanning(manifests):
     exposed = {it["metadata"]["name"]: it for it in of_kind(manifests, "Service") if it["spec"].get("type") == "LoadBalancer"}
     for name, pod, annotations in [
@@ -164,6 +188,7 @@ def check_refusals():
     member = {"id": 1, "region": "us-east", "host": "node.example.com"}
     for values, expected in [
         ({"regions": [{"name": "a", "nodes": [1]}, {"name": "b", "nodeSelector": {"region": "b"}}]}, "b has neither members"),
+        ({"regions": []}, "the values have no regions"),
         ({"regions": [{"name": "a", "learners": [1]}]}, "has no voter"),
         ({"allowUnplacedRegions": False}, "no nodeSelector: us-east, eu-west, ap-south"),
         ({"regions": [{"name": "a", "nodes": [1]}, {"name": "b", "learners": [1]}]}, "node 1 is listed twice"),
@@ -171,6 +196,10 @@ def check_refusals():
         ({"regions": [{"name": "a", "edges": 1}], "edges": {"clusterId": "acme"}}, "edges.upstreams"),
         ({"regions": [{"name": "a", "nodes": []}], "mirrors": [MIRROR]}, "MERIDIAN_ENDPOINTS"),
         ({"environment": {"MERIDIAN_BACKUP__URL": "file:///var/backups/meridian"}}, "extraVolumeMounts"),
+        ({"image": {"repository": "ghcr.io/OWNER/REPOSITORY"}}, "--set image.repository="),
+        ({"image": THREE["image"] | {"digest": "latest"}}, "digest"),
+        ({"podLabels": {"meridian/role": "learner"}}, "selects its pods by the label meridian/role"),
+        ({"commonLabels": {"app.kubernetes.io/name": "flags"}}, "selects its pods by the label app.kubernetes.io/name"),
         ({"mirrors": [MIRROR, MIRROR]}, "mirror shop is listed twice"),
         ({"offline": {"node": 1, "args": ["restore"]}}, "stopped=true"),
         ({"offline": {"node": 9, "args": ["restore"]}, "stopped": True}, "offline.node is 9"),
@@ -189,15 +218,6 @@ def check_refusals():
             raise AssertionError(f"the chart accepts {values}")
 
 
-def check_former_defaults():
-    try:
-        render({"regions": []})
-    except helm.HelmError as error:
-        assert yaml.safe_load(str(error)[str(error).index("regions:\n") :]) == THREE, error
-    else:
-        raise AssertionError("the chart accepts values without regions")
-
-
 if __name__ == "__main__":
     report = helm.lint(CHART, values=THREE, strict=True)
     assert not report["errors"], report
@@ -206,10 +226,11 @@ if __name__ == "__main__":
     for manifests in [default, everything, plaintext, spanning]:
         check_schemas(manifests)
     assert "requiredDuringScheduling" in str(default) and "requiredDuringScheduling" not in str(everything)
+    assert "sysctls" not in str(default), "a kubelet refuses a pod with a setting that it does not allow"
     check_access(everything)
+    check_admission(everything)
     check_spanning(spanning)
     check_refusals()
-    check_former_defaults()
     survivor = render({"regions": [{"name": "a", "nodes": [1]}, {"name": "b", "nodes": []}], "allowUnplacedRegions": False})
     assert len(of_kind(survivor, "StatefulSet")) == 1
     render({"environment": {"MERIDIAN_BACKUP__URL": "file:///mnt"}, "extraVolumeMounts": [{"name": "a", "mountPath": "/mnt/"}]})

@@ -15,7 +15,7 @@ fi
 source "$here/proof/operator.sh"
 export PATH=$tools/bin:$PATH HOME=$work KUBECONFIG=$work/kubeconfig
 cd "$work"
-ln -s "$here/.." node
+mkdir charts && ln -s "$here/chart" charts/meridian
 ln -s "$here/../../docs" docs
 
 daemon() { "$@" >"$work/$1.log" 2>&1 & }
@@ -55,16 +55,29 @@ cat >values.yaml <<'YAML'
 regions: [{ name: us-east, nodes: [1], edges: 2 }, { name: eu-west, nodes: [2] }, { name: ap-south, voters: [3] }]
 allowUnplacedRegions: true
 edges: { clusterId: acme }
+image: { repository: registry.example.com/meridian }
 storage: { className: disks }
 YAML
-helm install meridian node/packaging/chart -f values.yaml >/dev/null
+helm install meridian charts/meridian -f values.yaml >/dev/null
 until_ok has '["Bound","Bound","Bound"]' pvc '[.items[].status.phase]'
 # Defines the function `upgrade`.
 type_commands "Recover or restore" '/^upgrade() {/!d'
 
 section "a version with build metadata"
-helm package node/packaging/chart --version 9.0.0+1a2b3c4d --app-version 9.0.0+1a2b3c4d >/dev/null
+helm package charts/meridian --version 9.0.0+1a2b3c4d --app-version 9.0.0+1a2b3c4d >/dev/null
 helm upgrade meridian meridian-9.0.0+1a2b3c4d.tgz -f values.yaml --set image.tag=9.0.0 >/dev/null
+
+section "labels and a digest are added to a running release"
+sed -i "s|image: {|& digest: 'sha256:$(printf %064d 0)',|; \$a commonLabels: { team: config }\npodLabels: { logs: 'true' }" values.yaml
+upgrade 2>upgrade.log || fail "$(<upgrade.log)"
+has '[["config","true"]]' statefulsets,deployments '[.items[].spec.template.metadata.labels | [.team, .logs]] | unique' || fail "a pod lacks the labels"
+
+section "the Pod Security Standards refuse the kernel setting, so it cannot be a default"
+kubectl create namespace secure
+kubectl label namespace secure pod-security.kubernetes.io/warn=baseline
+warnings() { helm template meridian charts/meridian -f values.yaml "$@" | kubectl create --namespace secure --dry-run=server -f - 2>&1 | grep Warning || true; }
+[ -z "$(warnings)" ] || fail "$(warnings)"
+[[ $(warnings --set-json 'sysctls={"net.ipv4.tcp_slow_start_after_idle": "0"}') = *"forbidden sysctls"* ]] || fail "Kubernetes takes it now"
 
 section "an autoscaler on the edges"
 sed -i 's/clusterId: acme/&, autoscaled: true/' values.yaml

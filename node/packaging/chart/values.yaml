@@ -9,6 +9,7 @@ regions: []
 #    voters: []
 #    learners: []
 #    # The number of edges. SDKs without a sidecar need them, because a node's Service cannot fail over.
+#    # Add them after the first install, because their Secret needs a token from the running cluster.
 #    edges: 2
 #    nodeSelector: { topology.kubernetes.io/region: us-east-1 }
 # Lets several regions do without a nodeSelector, as in kind or minikube. They may then all run in one zone.
@@ -31,9 +32,12 @@ memberServices:
 blockVoterEvictions: false
 
 image:
-  repository: meridian
+  # The chart of a release names that release's image.
+  repository: ghcr.io/OWNER/REPOSITORY
   # Defaults to the chart's appVersion.
   tag: ""
+  # Such as sha256:…, which takes the place of the tag. The notes of each release have it.
+  digest: ""
   pullPolicy: IfNotPresent
 imagePullSecrets: []
 
@@ -122,6 +126,13 @@ resources:
   limits:
     memory: 2Gi
 
+# Kernel settings for the pods of voters and learners. Across regions, we recommend net.ipv4.tcp_slow_start_after_idle: "0".
+# The kubelets must allow that first, or they refuse the pods: see docs/operations/kubernetes.md#kernel-settings.
+sysctls: {}
+
+# Labels for all objects and pods, and for the pods alone.
+commonLabels: {}
+podLabels: {}
 podAnnotations: {}
 tolerations: []
 priorityClassName: ""

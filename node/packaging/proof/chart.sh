@@ -24,19 +24,17 @@ start_kubernetes
 for number in 1 2 3 4; do create_volume "volume-$number"; done
 
 section "three voters form a cluster"
-cat >values.yaml <<'JSON'
-{
-  "image": {"repository": "localhost/meridian"},
-  "regions": [{"name": "us-east", "nodes": [1]}, {"name": "eu-west", "nodes": [2]}, {"name": "ap-south", "nodes": [3]}],
-  "envFrom": [{"secretRef": {"name": "meridian-secrets"}}],
-  "antiAffinity": "preferred",
-  "allowUnplacedRegions": true,
-  "resources": {"requests": {"cpu": "10m", "memory": "64Mi"}},
-  "networkPolicy": {"enabled": true},
-  "serviceAccount": {"create": true}
-}
-JSON
-type_commands Install '/^meridian init/s/$/ --output json >init.json/'
+type_commands Install '/^meridian init/!d; s/$/ --output json >init.json/'
+python3 -c 'import json, sys, yaml; print(json.dumps(yaml.safe_load(sys.stdin)))' <cluster/values.yaml >values.yaml
+set_values 'del(.regions[].nodeSelector) + {
+    image: {repository: "localhost/meridian"},
+    antiAffinity: "preferred",
+    allowUnplacedRegions: true,
+    resources: {requests: {cpu: "10m", memory: "64Mi"}},
+    networkPolicy: {enabled: true},
+    serviceAccount: {create: true}}'
+type_commands Install '/^meridian init/d; /^helm install/s/$/ --wait/'
+eventually pods app.kubernetes.io/instance=meridian 'map(.status.containerStatuses[0].ready) == [true, true, true]'
 # Defines the functions `upgrade` and `offline`.
 type_commands "Recover or restore" '/() {/!d'
 MERIDIAN_TOKEN=$(jq --raw-output .operator_token init.json)
@@ -86,7 +84,14 @@ upgraded() { pods "$members" 'map(select(any(.spec.containers[0].env[]; .name ==
 [ "$(upgraded)" = 0 ] || fail "Kubernetes has replaced a pod by itself"
 keep_publishing &
 publisher=$!
-eval "terraform/roll.sh --timeout 4m $(sed -n 's/^| Kubernetes | .* | `\(.*\)` |$/\1/p' docs/operations/upgrading.md)" >"$work/roll.log" 2>&1
+type_commands Connect '/port-forward/!d' >"$work/tunnel.log" 2>&1 &
+(
+    type_commands Connect '/^export/!d'
+    healthy
+    type_commands Upgrade '/roll.sh/!d'
+) >"$work/roll.log" 2>&1
+[ "$(grep --count '^Forwarding from 127' "$work/tunnel.log")" -gt 1 ] || fail "the roll has not ended the tunnel"
+meridian status --output json | jq --exit-status 'all(.nodes[]; .service == "serving")' >/dev/null || fail "a node is out of service"
 touch rolled
 wait "$publisher" || fail "a publish during the roll failed"
 [ "$(upgraded)" = 4 ] || fail "the roll has left out a pod"
@@ -127,3 +132,11 @@ eventually applications_read 4
 eventually serves meridian-us-east-edge 4
 never_restarted app=shop
 section "all $(reads --tail -1 | wc -l) reads of the applications succeeded"
+
+section "a node gets the kernel setting where it is allowed"
+kubectl label --overwrite namespace config pod-security.kubernetes.io/enforce=privileged
+set_values '.sysctls["net.ipv4.tcp_slow_start_after_idle"] = "0"'
+upgrade
+kubectl delete pod meridian-us-east-0
+eventually serves meridian-us-east 4
+[ "$(nsenter --net --target "$(pgrep --full '^/usr/bin/meridian serve')" cat /proc/sys/net/ipv4/tcp_slow_start_after_idle)" = 0 ]

@@ -11,7 +11,7 @@ install_kubernetes() {
     local from_conda=(kubernetes-{client,node,server}"=1.34.3" kubernetes-helm=4.2.0 etcd=3.4.16 coredns=1.8.4)
     local from_debian=(containerd containernetworking-plugins runc)
     local wanted="${from_conda[*]} ${from_debian[*]}"
-    install_debian_packages curl jq nftables openssl procps python3 python3-venv
+    install_debian_packages curl jq nftables openssl procps python3 python3-venv python3-yaml
     [ "$(cat "$target/kubernetes/installed" 2>/dev/null)" = "$wanted" ] && return
     micromamba create --yes --quiet --prefix "$target/kubernetes" --override-channels --channel conda-forge "${from_conda[@]}" ||
         skip "cannot install ${from_conda[*]}"
@@ -50,6 +50,10 @@ done
 cp --recursive "$target/kubernetes" "$work/checkout/tools"
 cp --recursive "$target/kubernetes-sdk" "$work/checkout/sdk"
 cp "$binary" "$work/checkout/tools/bin/meridian"
+# The manual takes these two from a release.
+cp "$repository/terraform/roll.sh" "$work/checkout"
+mkdir "$work/checkout/charts"
+ln --symbolic ../node/packaging/chart "$work/checkout/charts/meridian"
 
 # Root of these namespaces is a user without rights on the host. The end of their first process ends all others.
 first_id=1000000000

@@ -103,6 +103,7 @@ cgroupsPerQOS: false
 enforceNodeAllocatable: []
 oomScoreAdj: 0
 failSwapOn: false
+allowedUnsafeSysctls: [net.ipv4.tcp_slow_start_after_idle]
 makeIPTablesUtilChains: false
 volumePluginDir: /run/flex
 clusterDNS: [$machine]

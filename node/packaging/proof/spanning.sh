@@ -19,7 +19,7 @@ describe_failure() {
     done
 }
 use() { kubectl config use-context "$1" >/dev/null; }
-upgrade() { helm --kube-context "$1" upgrade meridian node/packaging/chart -f values.yaml -f "$1.yaml" "${@:2}" >/dev/null; }
+upgrade() { helm --kube-context "$1" upgrade meridian charts/meridian -f values.yaml -f "$1.yaml" "${@:2}" >/dev/null; }
 # A cloud takes longer for a load balancer and its name than Kubernetes takes for a pod.
 start_then_expose() {
     eventually kubectl --context "$1" wait --for jsonpath=.status.phase=Running "pod/meridian-node-$2-0"
@@ -65,7 +65,7 @@ healthy
 meridian status
 on_machine us-east curl --silent --insecure https://10.0.1.2:6443 >/dev/null
 ! on_machine eu-west curl --silent --insecure --max-time 2 https://10.0.1.2:6443 || fail "eu-west reaches the machine of us-east"
-refusal=$(helm --kube-context us-east upgrade meridian node/packaging/chart -f values.yaml 2>&1) || true
+refusal=$(helm --kube-context us-east upgrade meridian charts/meridian -f values.yaml 2>&1) || true
 [[ $refusal == *"the values have no regions"* ]] || fail "an upgrade without the region's file is not refused: $refusal"
 
 section "each region gets an edge with an SDK behind it, and us-east a mirror"

@@ -21,6 +21,7 @@ spec:
         seccompProfile: { type: RuntimeDefault }
       initContainers:
         - name: meridian-agent
+          # Give it the image that your nodes run.
           image: meridian
           # Makes it a sidecar, which starts before the application and stops after it.
           restartPolicy: Always

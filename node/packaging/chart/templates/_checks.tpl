@@ -3,6 +3,14 @@
 {{- if not .Values.regions }}
   {{- fail `the values have no regions: use the values.yaml that "meridian init" has written, or add the file with this cluster's region.` }}
 {{- end }}
+{{- if contains "/OWNER/" .Values.image.repository }}
+  {{- fail "this chart belongs to no release, so it knows no image: name yours, as in --set image.repository=registry.example.com/meridian" }}
+{{- end }}
+{{- range keys (.Values.commonLabels | default dict) (.Values.podLabels | default dict) }}
+  {{- if regexMatch `^(app\.kubernetes\.io/(name|instance)$|meridian/)` . }}
+    {{- fail (printf "the chart selects its pods by the label %s: remove it from commonLabels and podLabels" .) }}
+  {{- end }}
+{{- end }}
 {{- $hasVoter := false }}
 {{- $withMembers := 0 }}
 {{- $unplaced := list }}

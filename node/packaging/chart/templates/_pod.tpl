@@ -1,4 +1,4 @@
-{{/* The fields that all pods share. Takes Values and nodeSelector. */}}
+{{/* The fields that all pods share. Takes Values, nodeSelector and sysctls. */}}
 {{- define "meridian.pod" -}}
 automountServiceAccountToken: false
 enableServiceLinks: false
@@ -19,6 +19,12 @@ securityContext:
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile:
     type: RuntimeDefault
+  {{- with .sysctls }}
+  sysctls:
+    {{- range $name, $value := . }}
+    - { name: {{ $name | quote }}, value: {{ $value | quote }} }
+    {{- end }}
+  {{- end }}
 {{- with .nodeSelector }}
 nodeSelector:
   {{- toYaml . | nindent 2 }}
@@ -31,7 +37,11 @@ tolerations:
 
 {{- define "meridian.container" -}}
 name: meridian
+{{- if .Values.image.digest }}
+image: "{{ .Values.image.repository }}@{{ .Values.image.digest }}"
+{{- else }}
 image: "{{ .Values.image.repository }}:{{ .Values.image.tag | default .Chart.AppVersion }}"
+{{- end }}
 imagePullPolicy: {{ .Values.image.pullPolicy }}
 securityContext:
   allowPrivilegeEscalation: false

@@ -38,6 +38,7 @@ spec:
     metadata:
       labels:
         {{- $selector | nindent 8 }}
+        {{- include "meridian.podLabels" $ | nindent 8 }}
       {{- with $.Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}

@@ -27,11 +27,15 @@ metadata:
 spec:
   backoffLimit: 0
   template:
-    {{- with .Values.podAnnotations }}
     metadata:
+      labels:
+        app.kubernetes.io/name: meridian-offline
+        app.kubernetes.io/instance: {{ .Release.Name }}
+        {{- include "meridian.podLabels" $ | nindent 8 }}
+      {{- with .Values.podAnnotations }}
       annotations:
         {{- toYaml . | nindent 8 }}
-    {{- end }}
+      {{- end }}
     spec:
       {{- include "meridian.pod" (dict "Values" $.Values "nodeSelector" $node.region.nodeSelector) | nindent 6 }}
       serviceAccountName: {{ include "meridian.serviceAccount" $ }}

@@ -5,10 +5,8 @@ kind: PodMonitor
 metadata:
   name: {{ .Release.Name }}
   labels:
-    {{- include "meridian.labels" $ | nindent 4 }}
-    {{- with $.Values.podMonitor.labels }}
-    {{- toYaml . | nindent 4 }}
-    {{- end }}
+    {{- include "meridian.selector" $ | nindent 4 }}
+    {{- include "meridian.otherLabels" (list $ $.Values.podMonitor.labels) | nindent 4 }}
 spec:
   selector:
     {{- include "meridian.membersAndEdges" . | nindent 4 }}

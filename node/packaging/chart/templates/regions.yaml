@@ -36,7 +36,8 @@ spec:
   template:
     metadata:
       labels:
-        {{- include "meridian.labels" $ | nindent 8 }}
+        {{- include "meridian.selector" $ | nindent 8 }}
+        {{- include "meridian.podLabels" $ | nindent 8 }}
         {{- include "meridian.setLabels" $set | nindent 8 }}
         {{- with $set.role }}
         meridian/role: {{ . }}
@@ -46,7 +47,7 @@ spec:
         {{- toYaml . | nindent 8 }}
       {{- end }}
     spec:
-      {{- include "meridian.pod" (dict "Values" $.Values "nodeSelector" $set.region.nodeSelector) | nindent 6 }}
+      {{- include "meridian.pod" (dict "Values" $.Values "nodeSelector" $set.region.nodeSelector "sysctls" $.Values.sysctls) | nindent 6 }}
       serviceAccountName: {{ include "meridian.serviceAccount" $ }}
       affinity:
         podAntiAffinity:

@@ -2,7 +2,7 @@
 # Checks the modules without an AWS account. Usage: check.sh path/to/meridian [PART...]
 # The parts run side by side. What this machine cannot run is SKIPPED, with the reason.
 #
-#   form       formatting, generated files, the scripts for the CDN and for replacing a voter
+#   form       formatting, generated files, the filters of the module hosts, the scripts for the CDN and for replacing a voter
 #   modules    the modules' own tests, with a mocked provider
 #   refusals   the messages of refused plans
 #   provider5  validates the AWS examples with provider 5, while the other parts use provider 6
@@ -10,6 +10,7 @@
 #   plans      the three-region example with the real provider against moto: a rehearsal with all options, destroyed or kept
 #   local      the local example with real nodes, through changes, faults and destroy
 #   application  the manual's page on the module hosts, from one apply to a real SDK's value, on machines with sshd and systemd
+#   life       the first two steps of one generated life of the module hosts, from CI_SEED
 #   days       machines that boot from the rendered files, and live through the days of a region
 #
 # These take minutes more, and run only when named:
@@ -18,7 +19,7 @@
 #   procedures the runbook's Terraform commands against moto, with each region's API failing in turn
 #   votes      real nodes lose each region in turn, and the runbook's commands move the votes
 #   seeds      the law of the module hosts, in SEEDS (2) generated lives from CI_SEED on, the odd ones with OpenTofu; and planted bugs
-#   hosts      the module hosts on machines with sshd and systemd behind a bastion, from 0.4.0 on, while a real SDK reads
+#   hosts      the module hosts on machines with sshd and systemd behind a bastion, from 0.7.0 on, while a real SDK reads
 #   opentofu   the same with OpenTofu
 #   mutants    plants faults in the modules, the packaging and the alert rules, which the tests have to notice
 #
@@ -28,7 +29,7 @@
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "$0")/../node/tests/harness.sh"
 shift
-[ $# -gt 0 ] || set -- form modules refusals provider5 policy plans local application days
+[ $# -gt 0 ] || set -- form modules refusals provider5 policy plans local application life days
 reader=$(realpath -m "${KEEP_READING:-$(dirname "$binary")/examples/keep_reading}")
 for path in PACKAGE MERIDIAN_EARLIER; do [ -z "${!path:-}" ] || export "$path=$(realpath "${!path}")"; done
 cd "$here"
@@ -89,6 +90,9 @@ check_form() {
     terraform fmt -check -recursive .
     for file in examples/*/*.example image/*.hcl; do terraform fmt - <"$file" | diff "$file" -; done
     tests/replace.sh
+    tests/hosts/filters.sh
+    # The runs that apply this configuration take too long for every change.
+    { terraform -chdir=tests/hosts get && terraform -chdir=tests/hosts validate; } >/dev/null
     require node
     node tests/uncacheable.js "$binary"
     reason=$(install_packages npm "$target/terraform-lint" eslint@10.17.0 @eslint/js@10.0.1) || skip "the lints of JavaScript: $reason"
@@ -166,7 +170,7 @@ prepare_machines() {
     reason=$(install_packages pip "$venv" "${sdks[@]}") || skip "$part: $reason"
     reason=$(CARGO_TARGET_DIR=$target ../node/packaging/bootstrap.sh "$image") || skip "$part: $reason"
     printf '#!/bin/sh\nexit 101\n' | install /dev/stdin "$image/usr/sbin/policy-rc.d"
-    or_skip chroot "$image" sh -c 'apt-get update && apt-get install --yes --no-install-recommends ca-certificates openssh-server'
+    or_skip env --unset TMPDIR chroot "$image" sh -c 'apt-get update && apt-get install --yes --no-install-recommends ca-certificates openssh-server'
 }
 
 check_application() {
@@ -180,6 +184,7 @@ check_hosts() {
     local previous
     reason=$(install_packages pip "$target/moto-venv" 'moto[server,s3]>=5,<6') || skip "$part: $reason"
     prepare_machines
+    git cat-file -e 6dc86929 2>/dev/null || skip "$part: this checkout lacks the module of 0.7.0"
     previous=${MERIDIAN_EARLIER:-$(../chaos/previous.sh)}
     "${isolated[@]}" tests/hosts/run.sh "$work/$part" "${1:-$(command -v terraform)}" "$image" "$binary" "$previous" \
         "$venv/bin/python" "$target/moto-venv/bin/moto_server"
@@ -187,26 +192,31 @@ check_hosts() {
 
 needs_opentofu() { reason=$(install_packages micromamba "$target/opentofu" opentofu=1.11) || skip "$part: $reason"; }
 
-# life SEED [BUG]
+# life TERRAFORM SEED [BUG]
 life() {
-    local tools=("$(command -v terraform)" "$target/opentofu/bin/tofu")
-    "${isolated[@]}" python3 -Bu tests/hosts/seeds/seeds.py "$work/seeds" "$binary" "${tools[$1 % 2]}" "$@" >"$work/seed.log" 2>&1 ||
-        { sed -n '/^==/p' "$work/seed.log"; tail -n 80 "$work/seed.log"; fail "seed $*: repeat it with CI_SEED=$1 SEEDS=1"; }
-    echo "seed $* with ${tools[$1 % 2]##*/}: as expected"
+    "${isolated[@]}" python3 -Bu tests/hosts/seeds/seeds.py "$work/seeds" "$binary" "$@" >"$work/seed.log" 2>&1 ||
+        { sed -n '/^==/p' "$work/seed.log"; tail -n 80 "$work/seed.log"; fail "seed ${*:2}: repeat it with CI_SEED=$2 SEEDS=1"; }
+    echo "seed ${*:2} with ${1##*/}: as expected"
+}
+
+prepare_lives() {
+    require dpkg-deb ip nsenter
+    "${isolated[@]}" ip link set lo up || skip "$part: namespaces need root"
+    wait_for_turn
+    mkdir -p "$work/seeds"
+}
+
+check_life() {
+    prepare_lives
+    STEPS=2 life "$(command -v terraform)" "${CI_SEED:-$RANDOM}"
 }
 
 check_seeds() {
-    local first=${CI_SEED:-$RANDOM} seed bug
-    require dpkg-deb ip nsenter
-    "${isolated[@]}" ip link set lo up || skip "seeds: namespaces need root"
+    local first=${CI_SEED:-$RANDOM} tools=("$(command -v terraform)" "$target/opentofu/bin/tofu") seed bug
     needs_opentofu
-    wait_for_turn
-    mkdir "$work/seeds"
-    for ((seed = first; seed < first + ${SEEDS:-2}; seed++)); do life "$seed"; done
-    for bug in empty-machines-count-as-new members-change-before-lists replaced-secrets-return used-secrets-found-a-cluster a-twin-counts-as-the-cluster \
-        the-command-ignores-another-cluster; do
-        life "$first" "$bug"
-    done
+    prepare_lives
+    for ((seed = first; seed < first + ${SEEDS:-2}; seed++)); do life "${tools[seed % 2]}" "$seed"; done
+    for bug in $(python3 -B tests/hosts/seeds/story.py); do life "${tools[first % 2]}" "$first" "$bug"; done
 }
 
 check_opentofu() {
@@ -233,7 +243,7 @@ check_mutants() {
 for part; do declare -F "check_$part" >/dev/null || fail "there is no part $part: the head of $0 lists them"; done
 provider=${AWS_PROVIDER_DIR:-}
 # Finding the provider can download it, so parts that do not need it do not look for it.
-for part; do [[ $part = @(form|provider5|policy|local|application|seeds|hosts|opentofu) ]] || { provider=${provider:-$(find_provider)} && break; }; done
+for part; do [[ $part = @(form|provider5|policy|local|application|life|seeds|hosts|opentofu) ]] || { provider=${provider:-$(find_provider)} && break; }; done
 export TF_CLI_CONFIG_FILE=$work/terraformrc
 use_provider "${provider:-$work}"
 

@@ -22,12 +22,14 @@ source "$module/ssh.sh"
 source "$module/steps/cluster.sh"
 source "$module/steps/survey.sh"
 source "$module/steps/secrets.sh"
+source "$module/steps/edges.sh"
 source "$module/steps/nodes.sh"
 source "$module/steps/members.sh"
 source "$module/steps/roll.sh"
 
 apply() {
     prepare
+    use_secrets
     survey
     if [ -z "$(holders "${visited[@]}")" ]; then
         check_founding
@@ -39,6 +41,7 @@ apply() {
         replace_secrets
         regain_leader
         check_succession
+        check_edges
     fi
     identify_nodes
     # Before the members change, because the old and the new nodes must admit each other.

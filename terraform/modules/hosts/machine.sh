@@ -9,7 +9,7 @@
 #   generation      secrets_generation of the node's secrets
 #   replacing       the hashes of the former secrets, while an apply replaces them
 #   replaced        the hashes of all secrets that the cluster has given up
-#   drained         the nodes that an apply has drained
+#   drained         the nodes that an apply has drained in order to remove them
 #   unproven        the routes by which the node has yet to answer after its restart
 set -euo pipefail
 umask 022

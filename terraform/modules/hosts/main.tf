@@ -53,6 +53,7 @@ locals {
   script = ["bash", abspath("${path.module}/apply.sh")]
   environment = {
     WANTED           = jsonencode(local.wanted)
+    MACHINE_IDS      = jsonencode(values(var.machine_ids))
     INTENT_ID        = terraform_data.intent.id
     PLANNED_AT       = plantimestamp()
     DIRECTORY        = abspath(var.directory)
@@ -69,13 +70,12 @@ locals {
   }
 
   secret_files = ["ca.pem", "ca-key.pem", "operator-token"]
-  # The id is unknown while an apply has yet to make the secrets. Terraform then reads them afterwards, and otherwise in the plan.
-  secrets_directory = "${var.directory}${substr(terraform_data.applied.id, 0, 0)}"
   # Without white space, because a secret store may change the line ends.
   secret_hashes = { for name in local.secret_files :
-    name => try(sha256(replace(file("${local.secrets_directory}/${name}"), "/\\s/", "")), "missing")
+    name => try(sha256(replace(file("${var.directory}/${name}"), "/\\s/", "")), "missing")
   }
-  how_to_get_secrets = "Copy the cluster's ${join(", ", local.secret_files)} from your secret store into that directory, as ASCII without a byte order mark. If they are lost or have leaked, raise secrets_generation, as \"Replace the secrets\" in docs/operations/hosts.md says."
+  directory_word     = "'${replace(var.directory, "'", "'\\''")}'"
+  how_to_get_secrets = "Copy the cluster's ${join(", ", local.secret_files)} from your secret store into that directory, as ASCII without a byte order mark. If they are lost or have leaked, follow \"Replace the secrets\" in docs/operations/hosts.md."
 }
 
 # The resources form a chain. The first one that runs apply.sh does all the work, and the script returns at once for the others.
@@ -84,7 +84,7 @@ locals {
 # Enters the state before any work begins. A later apply finds the former machines here, and notices a change that is taken back.
 resource "terraform_data" "intent" {
   triggers_replace = local.wanted
-  input            = { cluster_id = var.cluster_id, addresses = local.machines[*].address, known_hosts = var.known_hosts }
+  input            = { cluster_id = var.cluster_id, addresses = local.machines[*].address, known_hosts = var.known_hosts, machine_ids = values(var.machine_ids) }
 }
 
 # Only this run may found a cluster, and nothing repeats it after its first success.
@@ -122,7 +122,7 @@ resource "terraform_data" "secrets" {
 
     precondition {
       condition     = !contains(values(local.secret_hashes), "missing")
-      error_message = "The cluster ${var.cluster_id} exists, and the directory ${var.directory} lacks its secrets. ${local.how_to_get_secrets}"
+      error_message = "The directory ${var.directory} lacks the secrets of the cluster ${var.cluster_id}. ${local.how_to_get_secrets} For a new cluster, make them with `meridian init ${local.directory_word} --cluster-id ${var.cluster_id} --node 1=any/a@localhost`."
     }
     postcondition {
       condition     = self.input == local.secret_hashes
@@ -146,14 +146,5 @@ resource "terraform_data" "cluster" {
     # record that names it, until apply.sh has succeeded.
     create_before_destroy = true
     replace_triggered_by  = [terraform_data.applied]
-
-    # Only a state of 0.4.0 has this attribute, which shows the plan that a cluster exists.
-    ignore_changes = [triggers_replace]
-    postcondition {
-      condition = alltrue([for name in local.secret_files :
-        fileexists("${var.directory}/${name}") if self.triggers_replace != null && var.secrets_generation == 1
-      ])
-      error_message = "The cluster ${var.cluster_id} exists, and the directory ${var.directory} lacks its secrets. ${local.how_to_get_secrets}"
-    }
   }
 }

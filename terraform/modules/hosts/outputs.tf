@@ -21,7 +21,7 @@ output "agents" {
 # If the file is missing, the precondition of terraform_data.secrets explains what to do.
 output "ca_pem" {
   description = "The CA's certificate as text, for other resources such as a ConfigMap or cloud-init."
-  value       = try(file("${local.secrets_directory}/ca.pem"), null)
+  value       = try(file("${var.directory}/ca.pem"), null)
   depends_on  = [terraform_data.cluster]
 }
 

@@ -1,18 +1,36 @@
-# Takes the slurped state, and gives this module's earlier records of machines: that of its last finished apply, and those since.
+# Takes the slurped state, and gives what it says about earlier machines:
+#
+#   records     this module's: that of its last finished apply, and those since
+#   modules     the addresses under which they are stored
+#   namesakes   other modules that have finished an apply with this cluster_id
+#   replaced    the resources of the declared machines, if they hold back a former machine that no record names
 
 def stored($name): .[] | select(.name == $name).instances[].attributes;
 def has_finished: [stored("secrets")] != [];
+def is_own: any(stored("intent"), stored("founding"); .id == $ENV.INTENT_ID or .id == $ENV.FOUNDING_ID);
+def has_our_name: any(stored("intent").input.value | objects; .cluster_id == $cluster_id);
 
 def finished_intents: stored("applied").input.value as $id | stored("change") | select(.id == $id).triggers_replace.value;
 
 def records:
-    ([finished_intents] as $finished
-        | stored("intent") | select(.id != $ENV.INTENT_ID) | .input.value + {is_finished: (.id | IN($finished[]))}),
-    (select(has_finished | not) | stored("cluster").triggers_replace.value | objects | select(.package_sha256)
-        | {cluster_id: .configuration.cluster_id, addresses: [.machines[].address], is_legacy: true});
+    [finished_intents] as $finished
+    | stored("intent") | select(.id != $ENV.INTENT_ID)
+    | .input.value + {is_finished: (.id | IN($finished[])), public_names: .triggers_replace.value.public_names};
 
-[.[].resources[]? | select(.type == "terraform_data")] | group_by(.module)
-| map(select(any(stored("intent"), stored("founding"); .id == $ENV.INTENT_ID or .id == $ENV.FOUNDING_ID))) as $own
+def is_one_of($machine_ids): any(.attributes[]? | scalars | tostring; IN($machine_ids[]));
+
+[.[].resources[]?] as $resources
+| ($resources | map(select(.type == "terraform_data")) | group_by(.module)) as $all
 # A remote state may lack both ids until the first apply ends.
-| if $own != [] then $own | map(records)
-  else map(select(has_finished | not) | records | objects | select(.cluster_id == $cluster_id)) end
+| ($all | map(select(is_own)) | if . != [] then . else $all | map(select(has_our_name and (has_finished | not))) end) as $own
+| ($own | map(records)) as $records
+| {
+    is_empty: ($resources == []),
+    records: $records,
+    modules: ($own | map(.[0].module)),
+    namesakes: ($all - $own | map(select(has_our_name and has_finished)[0].module)),
+    replaced: [$resources[]
+        | select(any(.instances[]; is_one_of($ENV.MACHINE_IDS | fromjson)))
+        | select(any(.instances[]; .deposed and (is_one_of([$records[].machine_ids[]?]) | not)))
+        | [.module // empty, .type, .name] | join(".")]
+}

@@ -78,14 +78,14 @@ variable "ssh" {
 }
 
 variable "directory" {
-  description = "Where the secrets `ca.pem`, `ca-key.pem` and `operator-token` are, on the machine that runs Terraform. The first apply makes them, and every later plan needs them. You need not keep its other files."
+  description = "Where the secrets `ca.pem`, `ca-key.pem` and `operator-token` are, on the machine that runs Terraform. Every plan needs them, and the module never changes them. You need not keep its other files."
   type        = string
   default     = "cluster"
   nullable    = false
 }
 
 variable "secrets_generation" {
-  description = "Raise it by one to give the cluster the secrets in `directory`. That apply makes those that are missing."
+  description = "Raise it by one to give the cluster the new secrets in `directory`."
   type        = number
   default     = 1
   nullable    = false
@@ -99,10 +99,11 @@ variable "secrets_generation" {
 variable "former_addresses" {
   description = "Machines that have the cluster and are no longer in `regions`. The module finds them in the state, so set this only for an apply that asks for it."
   type        = list(string)
-  default     = null
+  default     = []
+  nullable    = false
 
   validation {
-    condition     = alltrue([for address in coalesce(var.former_addresses, []) : can(regex("^[a-z0-9][a-z0-9.-]*$", address))])
+    condition     = alltrue([for address in var.former_addresses : can(regex("^[a-z0-9][a-z0-9.-]*$", address))])
     error_message = "former_addresses has an invalid address: write an IPv4 address or a DNS name in lowercase, without a user or a port."
   }
 }

@@ -24,9 +24,6 @@ locals {
   peers     = coalesce(var.peers, local.addresses)
   ssh       = { user = "root", port = 2222, private_key_file = "the operator's %h $key" }
 
-  # Only the present module, which comes with override.tf, knows this value.
-  no_backups = { for _ in fileset(path.module, "override.tf") : "backup" => { url = "none" } }
-
   # As docs/operations/security.md advises.
   hardening = {
     tls = { client_ca_file = "ca.pem", client_certificates = "required" }
@@ -56,8 +53,9 @@ module "cluster" {
   ssh          = local.ssh
   directory    = "it's a $(cluster) %d:1"
   public_names = ["flags.example.com"]
-  settings     = merge({ drain = { window_ms = 1000 } }, local.no_backups, local.hardening, var.settings)
+  settings     = merge({ drain = { window_ms = 1000 }, backup = { url = "none" } }, local.hardening, var.settings)
   timeout_s    = 60
+  machine_ids  = { for machine in terraform_data.machine : machine.output => machine.id }
   regions = { for name, region in var.regions : name => {
     for role, addresses in region : role => [for address in addresses : terraform_data.machine[address].output]
   } }

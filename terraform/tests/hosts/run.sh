@@ -16,6 +16,8 @@ source "$here/steps.sh"
 enter_example
 new=$PWD/meridian.deb
 terraform init >/dev/null
+step "without secrets, the plan names the command that makes them" fails "meridian init 'cluster' --cluster-id acme --node 1=any/a@localhost" terraform plan -input=false
+step "that command" make_secrets cluster
 step "one apply makes a cluster of bare machines" logged_in terraform apply -auto-approve
 step "it takes a flag" cluster/meridian apply configs
 step "a second plan changes nothing" unchanged
@@ -31,12 +33,13 @@ step "only one node has it" is 1 eval 'grep -l 10.100.0.5 "$work"/machine-*/root
 for machine in 1 2 3; do inside "$machine" sh -c 'echo AllowTcpForwarding no >>/etc/ssh/sshd_config && systemctl reload ssh'; done
 step "closed_ports lets it pass, also where sshd forbids tunnels" with "$closed" 'closed_ports = [7402]'
 mv cluster lost-cluster
-step "without the secrets, the plan fails" fails "lacks its secrets" terraform plan -input=false
+step "without the secrets, the plan fails" fails "lacks the secrets" terraform plan -input=false
 mv lost-cluster cluster
 step "destroy" terraform destroy -auto-approve
 step "the cluster runs on" cluster/meridian status --wait healthy
 mv cluster lost-cluster
-step "without the state and the secrets, the module leaves the cluster alone" fails "10.3.0.5 has a cluster whose secrets" with "$closed"
+make_secrets cluster >/dev/null
+step "without the state and with other secrets, the module leaves the cluster alone" fails "10.3.0.5 has a cluster whose secrets" with "$closed"
 cp lost-cluster/{ca.pem,ca-key.pem,operator-token} cluster
 step "with the secrets, it adopts the cluster" with "$closed"
 step "the flags are there" cluster/meridian get shop/production
@@ -51,6 +54,7 @@ for machine in 1 2 3; do discard "$machine" && boot "$machine"; done
 known_hosts >known_hosts
 cp "$here/../../examples/hosts/main.tf" .
 terraform state rm module.cluster >/dev/null
+make_secrets second >/dev/null
 step "a new state and another directory give an empty cluster" with 'directory = "second"'
 discard_all
 
@@ -72,9 +76,7 @@ store_secrets() { mkdir -p "$store" && cp "$directory"/{*.pem,operator-token} "$
 # The next apply has only the state, the configuration and these secrets.
 secrets=()
 fresh_runner() { rm -rf "$directory" && mkdir "$directory" && for name in "${secrets[@]}"; do cp "$store/$name" "$directory"; done; }
-# Sets the inputs that 0.4.0 lacks.
-inputs() { printf '%s\n' 'module "cluster" {' 'ssh = merge(local.ssh, { bastion = "admin@10.9.0.5:2222" })' \
-    'machine_ids = { for address in local.addresses : address => address }' "$@" '}' >override.tf; }
+inputs() { printf '%s\n' 'module "cluster" {' 'ssh = merge(local.ssh, { bastion = "admin@10.9.0.5:2222" })' "$@" '}' >override.tf; }
 nodes() { meridian status --output json | jq --raw-output "[.nodes[] | $1] | join(\" \")"; }
 members() { nodes '"\(.id):\(.role)@\(.grpc_address | split(".")[1])"'; }
 placement() { meridian placement show --output json | jq --raw-output '.regions | join(",")'; }
@@ -105,11 +107,11 @@ package "$work/previous.deb" "$previous"
 for machine in 9 11 12 13; do boot "$machine"; done
 declare_regions us-east=11 eu-west=12 ap-south=13
 rm -r "$work/modules"
-git -C "$here/../.." archive 37ec8b23 modules roll.sh | tar --extract --directory "$work"
+git -C "$here/../.." archive 6dc86929 modules | tar --extract --directory "$work"
 terraform init >/dev/null
 # As an editor on Windows saves it.
 { printf '\xef\xbb\xbf' && known_hosts | sed 's/$/\r/'; } >known_hosts
-step "the module of 0.4.0 founds a cluster of the previous release" apply
+step "the module of 0.7.0 founds a cluster of the previous release" apply
 store_secrets
 
 # The application has an agent, and a publisher that counts up.
@@ -137,12 +139,16 @@ rm -r "$work/modules"
 cp --recursive "$here/../../modules" "$work"
 inputs
 nft 'table ip bastion { chain output { type filter hook output priority 0; oifname wan ip daddr != 10.9.0.5 drop; }; }'
-step "the state of 0.4.0 needs its secrets" fails "lacks its secrets" apply
+step "the state of 0.7.0 needs its secrets" fails "lacks the secrets" apply
 secrets=(ca.pem ca-key.pem operator-token)
-step "with them, one apply carries it over, behind a bastion" gives "1:voter@13 2:voter@12 3:voter@11"
+before=$(processes 11 12 13)
+replaces_nothing() { fresh_runner && terraform plan -input=false -out=plan && terraform show -json plan | jq --exit-status 'all(.resource_changes[].change.actions[]; IN("no-op", "update"))'; }
+step "with them, its plan replaces nothing" replaces_nothing
+step "one apply carries it over" gives "1:voter@13 2:voter@12 3:voter@11"
+step "a forced run passes behind a bastion" again
+step "no node was restarted, and the stored secrets work" eval 'is "$before" processes 11 12 13 && meridian whoami'
 step "the operator's command works there too" "$directory/meridian" project create tunnel
 
-before=$(processes 11 12 13)
 cat >"$work/broken" <<SCRIPT
 #!/bin/sh
 case \$1 in
@@ -170,6 +176,7 @@ step "the earlier package mends it" gives "1:voter@13 2:voter@12 3:voter@11"
 TF_VAR_package=$new
 step "the upgrade is interrupted while it installs" interrupt_at "install the package and restart"
 step "the cluster publishes meanwhile" sdk_follows
+step "all nodes are in service" eventually is "serving serving serving" nodes .service
 step "the upgrade goes on" gives "1:voter@13 2:voter@12 3:voter@11"
 read -r _ version < <("$binary" --version)
 step "all nodes run $version" is "$version $version $version" nodes '.software_version | split(" ")[0]'
@@ -269,19 +276,18 @@ step "it gets two new voters" apply
 step "three nodes vote" is "6:voter@1 12:voter@6 13:voter@4" members
 step "they have the flags" meridian get shop/live
 
-secrets=()
+make_secrets "$work/new" >/dev/null
 inputs 'environment_file = "s3.env"' 'secrets_generation = 2'
 boot 2
 known_hosts >known_hosts
 declare_regions us-east=1 sa-east=4 af-south=2
-step "lost secrets and a running machine are replaced at once" apply
+step "lost secrets and a running machine are replaced at once" eval 'store=$work/new apply'
 step "that machine has not got the new authority" cmp "$store/ca.pem" "$work/machine-6/root/etc/meridian/ca.pem"
 discard 6
 step "the former authority has ended" fails "certificate" meridian whoami
 cp "$directory"/*.pem "$store"
 step "the former token has ended" fails "token" meridian whoami
 store_secrets
-secrets=(ca.pem ca-key.pem operator-token)
 step "the new ones take a backup" meridian backup "$work/acme.backup"
 
 for machine in 1 2 4; do discard "$machine" && boot "$machine"; done

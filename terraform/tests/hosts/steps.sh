@@ -28,6 +28,7 @@ fails() {
 eventually() { for _ in $(seq 300); do "$@" >/dev/null 2>&1 && return; sleep 0.2; done; "$@"; }
 is() { [ "$("${@:2}")" = "$1" ] || { echo "expected $1, got $("${@:2}")"; return 1; }; }
 block() { awk -v fence="\`\`\`$1" '$0 == "```" && inside { exit } inside; $0 == fence { inside = 1 }' "$page"; }
+make_secrets() { XDG_CONFIG_HOME=$work/config "$binary" init "$1" --cluster-id acme --node 1=any/a@localhost; }
 unchanged() { terraform plan -input=false -detailed-exitcode; }
 logged_in() { ssh-agent bash -c 'ssh-add -q "$0" && "$@"' "$work/key" "$@"; }
 

@@ -91,9 +91,9 @@ try_removal() {
         [[ $(<.run/refusal) = *"node $1 is not a member"* ]] || { look; return 1; }
 }
 
-# Drains a node, unless the operator has done so. A machine notes the drain first, so that any later run can end it.
+# Drains a node before its removal, unless the operator has done so. A machine notes the drain first, so that any later run can end it.
 drain() {
-    local id=$1 keeper=$2
+    local id=$1 keeper=${declared[0]}
     # The only voter cannot give up the lead.
     ! shows "[.nodes[] | select(.role == \"voter\").id] == [$id]" || return 0
     if shows "node($id).service == \"serving\""; then

@@ -8,11 +8,6 @@ highest_id() { printf '%s\n' 0 "${ids[@]}" "$@" | sort -n | tail -n 1; }
 
 found_cluster() {
     local address voters founders=''
-    step "make the secrets"
-    # Tells a repeated first apply that these secrets are its own.
-    touch .founding
-    make_secrets
-    use_secrets
     visited=("${declared[@]}")
     mapfile -t voters < <(wanted '.machines[] | select(.role == "voter").address')
     for address in "${voters[@]}"; do
@@ -59,10 +54,7 @@ mend_members() {
     done
     step "wait for the members"
     await "${staying[@]}"
-    # 0.4.0 has noted its drains in the directory.
-    [ ! -e drained ] || facts[${staying[0]} drained]+=" $(<drained)"
     for address in "${visited[@]}"; do end_drains "$address"; done
-    rm -f drained members.json renewal.json
 }
 
 # Sets the regions of the placement, if the cluster has one. The filter gets its regions, and the declared ones as $declared.
@@ -145,7 +137,7 @@ dismiss() {
     address=$(seen "node($id) | address")
     if shows "node($id).healthy"; then
         step "$address: drain node $id"
-        drain "$id" "${declared[0]}"
+        drain "$id"
     fi
     step "$address: $2"
     order member "${@:3}" --force

@@ -1,5 +1,6 @@
 # shellcheck shell=bash disable=SC2154 # apply.sh has the shared variables
 # Restarts the outdated nodes one at a time. Each must answer again by every route that worked before, or the roll stops.
+# A node hands over the lead and its clients when systemd stops it. So the roll drains none, and an interruption leaves all in service.
 #
 # A route is named by its port, and 22 is the tunnel. A machine notes its routes as `unproven` until they have answered, so that a
 # repeated apply stops at the same node.
@@ -19,8 +20,6 @@ roll_node() {
     open_tunnel "$address" || true
     routes=$(expected_routes "$address" | sort -u | paste -sd ' ')
     if is_outdated "$address"; then
-        step "$address: drain node $id"
-        drain "$id" "$address"
         on "$address" "note unproven $routes"
         step "$address: install the package and restart node $id"
         final "$address" | write_configuration "$address"
@@ -38,8 +37,6 @@ roll_node() {
             fail "Node $id answered this machine on port $port before, and does not now. The roll has stopped here." \
                 "Apply the earlier settings. If you mean to close port 7400, 7402 or 7403 to this machine, add it to closed_ports"
     done
-    step "$address: return node $id to its earlier service"
-    end_drains "$address"
     on "$address" "note unproven"
 }
 

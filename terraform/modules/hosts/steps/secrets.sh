@@ -1,34 +1,24 @@
 # shellcheck shell=bash disable=SC2034,SC2154 # apply.sh has the shared variables
-# The authority and the first token. They reach a cluster only at its founding, or under a higher secrets_generation.
+# The authority and the first token, which the operator supplies. They reach a cluster only at its founding, or under a higher secrets_generation.
 
 certificate_days=365
-how_to_get_secrets="Copy the cluster's ca.pem, ca-key.pem and operator-token from your secret store into $DIRECTORY. If they are lost or have leaked, raise secrets_generation, as \"Replace the secrets\" in docs/operations/hosts.md says"
-token_hash=$(printf '%064d' 0)
+how_to_get_secrets="Copy the cluster's ca.pem, ca-key.pem and operator-token from your secret store into $DIRECTORY. If they are lost or have leaked, follow \"Replace the secrets\" in docs/operations/hosts.md"
 is_replacing=false
-
-has_secrets() { [[ -s ca.pem && -s ca-key.pem && -s operator-token ]]; }
 
 # A machine that left `regions` may have been stolen, so it gets no key unless the operator names it.
 is_trusted() { is_among "$1" "${declared[@]}" "${named[@]}"; }
 
-# Makes the secrets that are missing.
-make_secrets() {
-    if [[ ! -s ca.pem || ! -s ca-key.pem ]]; then
-        meridian cert create --dir .run/authority --cluster-id "$cluster_id" --node 1=localhost >/dev/null
-        mv --backup=numbered .run/authority/{ca-key,ca}.pem .
-    fi
-    [ -s operator-token ] || meridian token --output json | jq --raw-output .token | write operator-token
-    echo "Put ca.pem, ca-key.pem and operator-token from $DIRECTORY into your secret store, even if this apply fails."
-}
-
 use_secrets() {
-    [ ! -d .run/client ] || return 0
+    step "read the secrets"
+    # A saved plan may be applied on another runner.
+    [[ -s ca.pem && -s ca-key.pem && -s operator-token ]] || fail "$DIRECTORY lacks the secrets. $how_to_get_secrets"
     mkdir .run/client
     ln -s ../../ca.pem ../../ca-key.pem .run/client
     meridian cert renew --dir .run/client --cluster-id "$cluster_id" --days "$certificate_days" --node 1=localhost >/dev/null ||
         fail "Each cluster needs a directory of its own. $how_to_get_secrets"
     mv .run/client/client{-key,}.pem .
     MERIDIAN_TOKEN=$(tr -d '[:space:]' <operator-token)
+    [ ${#MERIDIAN_TOKEN} -ge 32 ] || fail "$DIRECTORY/operator-token is too short to be one of Meridian's tokens. $how_to_get_secrets"
     token_hash=$(printf %s "$MERIDIAN_TOKEN" | digest)
     export MERIDIAN_TOKEN MERIDIAN_CA=ca.pem MERIDIAN_CLIENT_CERTIFICATE=client.pem MERIDIAN_CLIENT_KEY=client-key.pem
 }
@@ -47,7 +37,7 @@ secrets_of() {
     { secret_hash ".run/at/$1/ca.pem" && grep -oE '[0-9a-f]{64}' ".run/at/$1/node.toml"; } | paste -sd . || true
 }
 
-has_our_secrets() { has_secrets && use_secrets && [[ $(secrets_of "$1") = "$(secret_hash ca.pem)".*"$token_hash"* ]]; }
+has_our_secrets() { [[ $(secrets_of "$1") = "$(secret_hash ca.pem)".*"$token_hash"* ]]; }
 
 check_secrets() {
     local address witnesses=() others=() kept=() is_raised=true
@@ -70,11 +60,10 @@ check_secrets() {
     done
     if $is_replacing && $is_raised; then
         ! has_our_secrets "${witnesses[0]}" ||
-            fail "secrets_generation is raised, but $DIRECTORY has the secrets that ${witnesses[0]} had before: move away those that you replace"
+            fail "secrets_generation is raised, but $DIRECTORY has the secrets that ${witnesses[0]} had before: put the new ones there"
         [ ${#witnesses[@]} -gt ${#others[@]} ] ||
             fail "The cluster may need ${others[*]}, which are not declared: name them in former_addresses, so that they get the new secrets"
         refuse_replaced_secrets "${witnesses[@]}"
-        make_secrets
     fi
 
     # An undeclared machine with other secrets is left alone.
@@ -82,7 +71,7 @@ check_secrets() {
         if is_trusted "$address" || has_our_secrets "$address"; then kept+=("$address"); fi
     done
     visited=("${kept[@]}")
-    if [ -z "$(holders "${visited[@]}")" ] || ! has_secrets; then
+    if [ -z "$(holders "${visited[@]}")" ]; then
         fail "The cluster on ${others[*]:-${declared[*]}} has secrets that this runner lacks. $how_to_get_secrets." \
             "New secrets reach an undeclared machine only if former_addresses names it"
     fi
@@ -91,7 +80,6 @@ check_secrets() {
         is_trusted "$address" || [ "${facts[$address generation]}" = "$generation" ] ||
             fail "$address has the secrets of $DIRECTORY as secrets_generation = ${facts[$address generation]}: move the cluster with that value first"
     fi
-    use_secrets
     replaced_secrets | sort -u | paste -sd . >.run/replaced
 }
 
@@ -100,9 +88,9 @@ refuse_replaced_secrets() {
     local address name
     for address; do
         for name in ca.pem operator-token; do
-            [[ ! -s $name || ${facts[$address replaced]} != *"$(secret_hash "$name")"* ]] ||
+            [[ ${facts[$address replaced]} != *"$(secret_hash "$name")"* ]] ||
                 fail "$address has given up $DIRECTORY/$name before, so it may have leaked." \
-                    "Copy the present one from your secret store, or move it away to get a new one"
+                    "Copy the present one from your secret store, or make a new one, as \"Replace the secrets\" in docs/operations/hosts.md says"
         done
     done
 }

@@ -3,7 +3,7 @@
 
 # The addresses that earlier applies have declared, those of `former_addresses`, and the undeclared ones that were tried.
 former=() named=() tried=()
-# What the state says: unread, unreadable, read, or 0.4.0 if that release has written it.
+# Whether the state is unread, unreadable or read.
 state=unread
 
 # Runs a command as root. Only fixed words and numbers reach the machine's shell.
@@ -23,10 +23,10 @@ holders() { local address; for address; do [ "${facts[$address initialized]}" !=
 
 survey() {
     local address
-    mapfile -t named < <(jq --raw-output '.[]?' <<<"$FORMER_ADDRESSES")
+    mapfile -t named < <(jq --raw-output '.[]' <<<"$FORMER_ADDRESSES")
     for address in "${declared[@]}"; do visit_declared "$address"; done
     step "look for the cluster"
-    if has_secrets && [ -n "$(holders "${declared[@]}")" ] && use_secrets && look; then visit_members; else visit_former; fi
+    if [ -n "$(holders "${declared[@]}")" ] && look; then visit_members; else visit_former; fi
 }
 
 # Reads a machine's report. Its values go into commands and filters, so each must have its form.
@@ -108,17 +108,19 @@ read_state() {
     # `state pull` would not read the file of this option.
     ! grep -qazE -e '^--?state(=|$)' -e '^TF_CLI_ARGS.*-state[= ]' "/proc/$PPID/cmdline" "/proc/$$/environ" || return 0
     within 3 pull_state 2>.run/error || { cat .run/error >&2 && return 0; }
-    state=$(jq --raw-output 'if any(.is_legacy) then "0.4.0" else "read" end' .run/records)
-    mapfile -t former < <(jq --raw-output 'map(.addresses[]) | unique[]' .run/records)
-    jq --raw-output '.[].known_hosts // empty' .run/records | plain_text >>.run/former_hosts
+    state='read'
+    mapfile -t former < <(recorded '[.records[].addresses[]] | unique[]')
+    recorded '.records[].known_hosts' | plain_text >>.run/former_hosts
 }
+
+recorded() { jq --raw-output "$1" .run/records; }
 
 # A local state is empty for a moment while Terraform writes it, so an empty answer has to come twice.
 pull_state() {
     for _ in 1 2; do
         (cd "$root_module" && TF_CLI_ARGS='' TF_LOG='' timeout --foreground "$TIMEOUT_S" "/proc/$PPID/exe" state pull) |
             jq --slurp --arg cluster_id "$cluster_id" --from-file "$module/records.jq" >.run/records || return 1
-        [ "$(<.run/records)" = '[]' ] || break
+        [ "$(recorded .is_empty)" = true ] || break
     done
 }
 
@@ -127,38 +129,40 @@ check_founding() {
     local address is_doubtful=false
     local how_to_find="If its machines exist, let SSH reach them, keep their keys in known_hosts, and name them in former_addresses"
     step "make sure that no cluster exists"
-    [[ $verb = found && $state != 0.4.0 ]] ||
+    [ "$verb" = found ] ||
         fail "The cluster $cluster_id was founded, and none of these machines answers with its data: ${declared[*]} ${tried[*]}." \
             "$how_to_find. If all disks are lost, follow \"Lost disks\" in docs/operations/hosts.md"
     [ ! -e endpoints ] || fail "$DIRECTORY belongs to the cluster at $(<endpoints). $how_to_find. For a new cluster, name another directory"
-    [ "$FORMER_ADDRESSES" != '[]' ] || return 0
-    # A lost state or a renamed module leaves no other sign of the cluster.
-    [[ ! -s operator-token || -e .founding ]] ||
-        fail "$DIRECTORY has the secrets of a cluster that the state does not know. $how_to_find. For a new cluster, name another directory." \
-            "If no cluster has used these secrets, set former_addresses = []"
-    [ "$state" = read ] ||
-        fail "\`state pull\` does not give the state, which may name an earlier cluster. $how_to_find. If there is none, set former_addresses = []"
+    [ "$state" = read ] || { echo "\`state pull\` does not give the state, so only these machines count: ${declared[*]} ${tried[*]}" && return; }
+    # Terraform forgets a renamed block during this apply. From then on, only its replaced machines point to its cluster.
+    [ "$(recorded '.namesakes | length')" = 0 ] ||
+        fail "$(recorded '.namesakes[0]') has the cluster $cluster_id. $how_to_find. A second cluster needs a cluster_id of its own"
+    [ "$(recorded '.replaced | length')" = 0 ] ||
+        fail "Terraform replaces machines that this module does not know, so they may have a cluster. $how_to_find." \
+            "If they have none, let Terraform destroy them: terraform apply $(recorded '.replaced | map("-target=\(.)" | @sh) | join(" ")')"
     # A cluster forms only with all its founders, so one of them without data shows that an earlier attempt has failed.
     for address in "${former[@]}" "${named[@]}"; do
         [ ! -d ".run/at/$address" ] || return 0
         is_doubtful=true
     done
-    ! $is_doubtful || fail "An earlier apply may have founded a cluster on ${tried[*]}. $how_to_find. If it has not, set former_addresses = []"
+    ! $is_doubtful || fail "An earlier apply may have founded a cluster on ${tried[*]}. $how_to_find. If it has not, run: $(how_to_forget)"
 }
+
+# The command after which the state knows no earlier machines.
+how_to_forget() { recorded '"terraform state rm \(.modules | @sh)"'; }
 
 # A rehearsal or a copied directory makes a second cluster with the same name and secrets. Terraform must not give up the first for it.
 # Only the last finished apply counts, because a refused one may have named the second cluster.
 check_succession() {
     local address members
-    [ "$FORMER_ADDRESSES" != '[]' ] || return 0
     step "make sure that no cluster is left behind"
     read_state
     [ "$state" = read ] || return 0
     mapfile -t members < <(seen '.nodes[] | address')
-    for address in $(jq --raw-output '.[] | select(.is_finished).addresses[]' .run/records); do
+    for address in $(recorded '.records[] | select(.is_finished).addresses[]'); do
         is_among "$address" "${declared[@]}" "${members[@]}" || has_left "$address" "${members[@]}" ||
             fail "$address has the cluster of the last apply, and $informant has another one with this name: correct the addresses." \
-                "To give up the cluster on $address with its data, set former_addresses = []"
+                "To give up the cluster on $address with its data, run: $(how_to_forget)"
     done
 }
 

@@ -3,13 +3,22 @@
 variables {
   cluster_id  = "acme"
   package     = "main.tf"
+  directory   = "tests/secrets"
   known_hosts = "10.1.0.5 ssh-ed25519 AAAA"
   settings    = { backup = { url = "none" } }
   machine_ids = { "10.1.0.5" = "a", "10.3.0.5" = "b", "10.5.0.5" = "c" }
   regions     = { a = { voters = ["10.1.0.5"] }, b = { voters = ["10.3.0.5"] }, c = { voters = ["10.5.0.5"] } }
 }
 
-run "a_new_cluster_needs_no_secrets" {
+run "even_the_first_plan_needs_the_secrets" {
+  command = plan
+  variables {
+    directory = "tests"
+  }
+  expect_failures = [terraform_data.secrets]
+}
+
+run "a_new_cluster" {
   command = plan
   assert {
     condition     = output.endpoints == "a=https://10.1.0.5:7400,b=https://10.3.0.5:7400,c=https://10.5.0.5:7400"

@@ -8,9 +8,11 @@ import copy
 import itertools
 import json
 import os
+import re
 import shutil
 import subprocess
 import sys
+import time
 from dataclasses import asdict, dataclass, field, replace
 from pathlib import Path
 from random import Random
@@ -74,29 +76,20 @@ class Life:
         self.servers: set[str] = set()
         self.addresses: dict[str, str] = {}
         self.drained: str | None = None
-        self.is_legacy = bool(story.legacy)
 
     # --- The operator ---
 
     def found(self) -> None:
         world = self.world
-        run(world.program, "cert", "create", "--dir", self.foreign, "--cluster-id=acme", "--node=1=localhost")
-        (self.foreign / "operator-token").write_text(json.loads(run(world.program, "token", "--output=json"))["token"])
-        if self.is_legacy:
-            world.use_released_module()
-        else:
-            world.use_present_module(self.story.has_bastion)
-            if self.random.random() < 0.3:
-                self.apply(self.good, stop="SIGINT", patience=self.random.randint(1, 3))
+        world.make_secrets(self.foreign)
+        world.make_secrets(self.store)
+        world.install_module(self.story.has_bastion)
+        if self.random.random() < 0.3:
+            copy_secrets(self.store, world.directory)
+            self.apply(self.good, stop="SIGINT", patience=self.random.randint(1, 3))
+        copy_secrets(self.store, world.directory)
         require(self.apply(self.good).passed, "the first apply fails")
-        copy_secrets(world.directory, self.store)
         self.check_cluster()
-        if self.story.legacy == "failed":
-            wrong = copy.deepcopy(self.good)
-            wrong.network = {"http": {"allow": ["nonsense"]}}
-            require(not self.apply(wrong).passed, "0.4.0 takes an invalid list")
-        if self.is_legacy:
-            world.use_present_module(self.story.has_bastion)
 
     def live(self, step: Step) -> None:
         self.suffer(step.fault)
@@ -114,14 +107,21 @@ class Life:
         if is_wrong:
             require(not outcome.passed, "a wrong configuration passes")
             self.check_mistake_is_confined(declared)
+        # Only the removal of a node drains it.
+        if (
+            not outcome.passed
+            and declared.machines == self.good.machines
+            and declared.image == self.good.image
+            and step.fault != "lost machine"
+        ):
+            self.check_no_drain_is_left()
         if outcome.passed or not (is_wrong or step.reverts):
             self.good = declared
         if not outcome.passed:
             copy_secrets(self.store, self.world.directory)
             # The plan cannot know of an apply that was killed before it has stored anything.
-            options = [FORCE] if step.signal == "SIGKILL" and not outcome.has_stored and not self.is_legacy else []
+            options = [FORCE] if step.signal == "SIGKILL" and not outcome.has_stored else []
             require(self.apply(self.good, *options).passed, "a good configuration fails after an unfinished apply")
-        self.is_legacy = False
         self.check_cluster()
         if "secrets" in step.changes:
             former = self.world.meridian(self.foreign, list(self.addresses.values()), "whoami", "--deadline=3s")
@@ -132,10 +132,12 @@ class Life:
             self.drained = None
         if step.slip == "replaced secrets" and self.replaced:
             self.offer_replaced_secrets()
-        elif step.slip == "renamed module":
+        elif step.slip == "renamed module" and not self.story.is_rack:
             self.rename_module()
         elif step.slip == "twin":
             self.declare_twin()
+        elif step.slip == "stranded edge":
+            self.move_away_from_edge()
 
     def suffer(self, fault: str | None) -> None:
         name = self.random.choice(sorted(self.addresses))
@@ -203,9 +205,7 @@ class Life:
             return
         outcome = self.apply(declared)
         require(not outcome.passed and "secret store" in outcome.text, "an apply without the secrets does not ask for them")
-        # A state of 0.4.0 has no hashes, and Terraform hides a failed resource from the plan.
-        if not self.is_legacy or (kind, self.story.legacy) == ("missing", "passed"):
-            require("Creating..." not in outcome.text, "the plan passes without the secrets")
+        require("Creating..." not in outcome.text, "the plan passes without the secrets")
         self.check_authority()
         copy_secrets(self.store, directory)
 
@@ -213,11 +213,12 @@ class Life:
         copy_secrets(self.store, self.foreign)
         names = self.random.choice([SECRETS, SECRETS[:2], SECRETS[2:]])
         self.replaced.append({name: (self.store / name).read_text() for name in names})
+        new = self.world.work / "new"
+        self.world.make_secrets(new)
         for name in names:
-            (self.world.directory / name).unlink()
-        outcome = self.apply(declared, stop=step.signal, patience=step.patience)
-        copy_secrets(self.world.directory, self.store)
-        return outcome
+            shutil.copy(new / name, self.store)
+        copy_secrets(self.store, self.world.directory)
+        return self.apply(declared, stop=step.signal, patience=step.patience)
 
     def offer_replaced_secrets(self) -> None:
         for name, text in self.random.choice(self.replaced).items():
@@ -227,12 +228,14 @@ class Life:
         self.apply_after_refusal()
 
     def rename_module(self) -> None:
-        """Without a `moved` block and with new machines, so that only the secrets point to the cluster."""
-        copy_secrets(self.store, self.world.directory)
+        """Without a `moved` block and with new machines, so that only the replaced machines point to the cluster."""
         self.change(self.good, "image")
         self.world.rename_module("cluster", "renamed")
-        outcome = self.apply(self.good)
-        require(not outcome.passed and "the state does not know" in outcome.text, "a renamed module founds an empty cluster")
+        # The second apply has a state without the former block.
+        for _ in range(2):
+            copy_secrets(self.store, self.world.directory)
+            outcome = self.apply(self.good)
+            require(not outcome.passed and "name them in former_addresses" in outcome.text, "a renamed module founds a cluster")
         self.world.rename_module("renamed", "cluster")
         with inputs(f"former_addresses = {json.dumps(list(self.addresses.values()))}"):
             self.apply_after_refusal()
@@ -241,16 +244,46 @@ class Life:
         """Names the machine of a second cluster with the same name and secrets."""
         world = self.world
         layout = ["allow_regional_loss = true", f'regions = {{ a = {{ voters = ["{TWIN}"] }} }}']
-        with inputs(*layout, "former_addresses = []"):
+        layout.append(f'machine_ids = {{ "{TWIN}" = "twin" }}')
+        with inputs(*layout):
             twin = shutil.copytree(world.root, world.work / f"twin-{next(self.serials)}")
         (twin / "terraform.tfstate").unlink()
         copy_secrets(self.store, twin / "cluster")
         require(world.terraform(f"-chdir={twin}", "apply", "-auto-approve").passed, "the twin is not founded")
-        with inputs(*layout):
+        with inputs(*layout, "former_addresses = []"):
             outcome = self.apply(self.good)
         require(not outcome.passed and "cluster of the last apply" in outcome.text, "the state goes over to a twin")
+        require("run: terraform state rm 'module.cluster'" in outcome.text, "the refusal names no way to give the cluster up")
         self.apply_after_refusal()
         world.install_again(TWIN)
+
+    def move_away_from_edge(self) -> None:
+        """Replaces all machines while an edge knows only those, and then follows the advice of the refusal."""
+        world = self.world
+        number = next(self.serials)
+        run(world.directory / "meridian", "init", world.directory, f"--add={number}=a/a@{CLIENT}", "--role=edge", "--no-compare")
+        edge = Path(shutil.move(world.directory / f"edge-{number}", world.work))
+        token = run(world.directory / "meridian", "operator", "create", edge.name, "--role=edge", "--deadline=60s")
+        (edge / "edge-token").write_text(token)
+        former = list(self.addresses.values())
+        self.change(self.good, "image")
+        with world.edge(edge, former):
+            self.await_edge()
+            outcome = self.apply(self.good)
+        require(
+            not outcome.passed and re.search(f"edge [^,]* in a has only https://{former[0]}", outcome.text),
+            "a move strands an edge",
+        )
+        with world.edge(edge, former + re.findall(r'"https://([0-9.]+):7400"', outcome.text)):
+            self.await_edge()
+            self.apply_after_refusal()
+            self.await_edge()
+
+    def await_edge(self) -> None:
+        deadline = time.monotonic() + 60
+        while not any(edge["silent_ms"] is None for edge in self.meridian("status").get("edges", [])):
+            require(time.monotonic() < deadline, "the edge is not connected")
+            time.sleep(1)
 
     def apply_after_refusal(self) -> None:
         copy_secrets(self.store, self.world.directory)
@@ -321,6 +354,11 @@ class Life:
         for address in self.addresses.values():
             trusted = self.world.file(address, "etc/meridian/ca.pem")
             require(trusted in ("", (self.store / "ca.pem").read_text()), f"{address} has another authority")
+
+    def check_no_drain_is_left(self) -> None:
+        status = self.world.meridian(self.store, list(self.addresses.values()), "status", "--deadline=5s") or {}
+        drained = {node["region"] for node in status.get("nodes", []) if node["service"] in ("draining", "drained")}
+        require(drained <= {self.drained}, f"an unfinished roll leaves {drained} drained")
 
     def check_mistake_is_confined(self, declared: Declared) -> None:
         if declared.network:

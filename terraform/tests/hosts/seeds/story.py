@@ -1,14 +1,15 @@
-"""Draws the life of a cluster from a seed, and names the planted bugs."""
+"""Draws the life of a cluster from a seed, and names the planted bugs. As a program, it lists those."""
 
+import os
 from collections.abc import Callable
 from dataclasses import dataclass
 from random import Random
 
-STEPS = 6
+STEPS = int(os.environ.get("STEPS", "6"))
 CHANGES = ["image", "names", "learner", "certificate", "voters", "setting", "restriction", "package", "secrets"]
 MISTAKES = ["broken package", "operator locked out", "peers locked out", "tunnel locked out"]
 FAULTS = ["lost machine", "lost machine", "lost disk", "stopped nodes", "edited file", "drained region"]
-SLIPS = ["replaced secrets", "replaced secrets", "renamed module", "twin"]
+SLIPS = ["replaced secrets", "replaced secrets", "renamed module", "twin", "stranded edge"]
 DIRECTORIES = ["kept", "only secrets", "only secrets", "missing", "old", "foreign"]
 
 
@@ -34,8 +35,6 @@ class Story:
     is_restricted: bool
     # The runner reaches the machines only by SSH.
     has_bastion: bool
-    # The module of 0.4.0 founds the cluster, and its last apply has "passed" or "failed".
-    legacy: str | None
     steps: list[Step]
 
 
@@ -64,7 +63,6 @@ def draw(seed: int) -> Story:
         is_rack=random.random() < 0.3,
         is_restricted=random.random() < 0.5,
         has_bastion=random.random() < 0.4,
-        legacy=sometimes(0.35, ["passed", "failed"]),
         steps=[step() for _ in range(STEPS)],
     )
 
@@ -81,17 +79,15 @@ class Bug:
 
 
 def is_plain_move(story: Story, step: Step) -> bool:
-    return not story.is_rack and "image" in step.changes and not (step.mistake or step.signal or story.legacy)
+    return not story.is_rack and "image" in step.changes and not (step.mistake or step.signal)
 
 
 def is_plain_replacement(story: Story, step: Step) -> bool:
-    return step.fault == "lost machine" and step.changes == ["setting"] and not (step.mistake or step.signal or story.legacy)
+    return step.fault == "lost machine" and step.changes == ["setting"] and not (step.mistake or step.signal)
 
 
 def is_plain_slip(slip: str, change: str) -> Callable[[Story, Step], bool]:
-    return lambda story, step: (
-        step.slip == slip and step.changes == [change] and not (step.fault or step.mistake or step.signal or story.legacy)
-    )
+    return lambda story, step: step.slip == slip and step.changes == [change] and not (step.fault or step.mistake or step.signal)
 
 
 BUGS = {
@@ -116,10 +112,10 @@ BUGS = {
         is_plain_slip("replaced secrets", "secrets"),
         "takes replaced secrets",
     ),
-    "used-secrets-found-a-cluster": Bug(
+    "a-renamed-module-founds-a-cluster": Bug(
         "steps/survey.sh",
-        "-e .founding",
-        "-e .",
+        '[ "$state" = read ] || { echo',
+        "{ echo",
         lambda story, step: is_plain_slip("renamed module", "certificate")(story, step) and not story.is_rack,
         "destroyed a member",
     ),
@@ -130,11 +126,21 @@ BUGS = {
         is_plain_slip("twin", "certificate"),
         "goes over to a twin",
     ),
+    "a-move-strands-an-edge": Bug(
+        "steps/edges.sh",
+        "check_edges() {",
+        "check_edges() { return 0",
+        is_plain_slip("stranded edge", "certificate"),
+        "strands an edge",
+    ),
     "the-command-ignores-another-cluster": Bug(
         "command.sh",
         "respect_other_cluster() {",
         "respect_other_cluster() { return 0",
-        lambda story, step: step.changes == ["certificate"] and not (step.fault or step.mistake or step.signal or story.legacy),
+        lambda story, step: step.changes == ["certificate"] and not (step.fault or step.mistake or step.signal),
         "overrides the operator's choice",
     ),
 }
+
+if __name__ == "__main__":
+    print(*BUGS)

@@ -17,7 +17,6 @@ from typing import Any
 
 HERE = Path(__file__).resolve().parent
 TERRAFORM = HERE.parents[2]
-RELEASE_0_4_0 = "37ec8b23"
 CLIENT = "10.0.0.2"
 CHANGING_STEP = re.compile(r"\(local-exec\): .*(install the package|add node|drain node|vote|remove node|authority|new secrets)")
 
@@ -77,23 +76,32 @@ class World:
         wrapper.chmod(0o755)
         run("dpkg-deb", "-Znone", "--build", tree, self.work / f"{name}.deb")
 
-    def use_released_module(self) -> None:
-        run("git", "-C", TERRAFORM.parent, "archive", "--output", self.work / "released.tar", RELEASE_0_4_0, "terraform")
-        run("tar", "-C", self.work, "--extract", "--file", self.work / "released.tar")
-        run(self.tool, "init")
-
-    def use_present_module(self, has_bastion: bool) -> None:
-        shutil.rmtree(self.work / "terraform", ignore_errors=True)
+    def install_module(self, has_bastion: bool) -> None:
         shutil.copytree(TERRAFORM / "modules", self.work / "terraform/modules")
-        inputs = [
-            "secrets_generation = local.declared.generation",
-            "machine_ids = { for name, address in local.addresses : address => local.hashes[name] }",
-        ]
-        Path("override.tf").write_text("\n".join(['module "cluster" {', *inputs, "}\n"]))
         run(self.tool, "init")
         os.environ["BOOTS_SLOWLY"] = "1"
         if has_bastion:
             run("ip", "address", "flush", "dev", "wan")
+
+    def make_secrets(self, directory: Path) -> None:
+        """Runs the manual's command."""
+        shutil.rmtree(directory, ignore_errors=True)
+        run(self.program, "init", directory, "--cluster-id=acme", "--node=1=any/a@localhost")
+
+    @contextmanager
+    def edge(self, directory: Path, addresses: list[str]) -> Iterator[None]:
+        """Runs the edge of this directory on the client's machine, with these nodes as its upstream."""
+        endpoints = ",".join(f"https://{address}:7400" for address in addresses)
+        command = [*self.as_client(), "edge", f"--config={directory}/edge.toml"]
+        variables = {"MERIDIAN_UPSTREAM__ENDPOINTS": endpoints, "MERIDIAN_DATA_DIR": str(directory / "data")}
+        with subprocess.Popen(command, env=os.environ | variables) as process:
+            try:
+                yield
+            finally:
+                process.terminate()
+
+    def as_client(self) -> list[str]:
+        return ["nsenter", "--net", "--target", self.file(CLIENT, "pid").strip(), str(self.program)]
 
     def rename_module(self, old: str, new: str) -> None:
         for file in self.root.glob("*.tf"):
@@ -158,7 +166,7 @@ class World:
     def meridian(self, secrets: Path, addresses: list[str], *arguments: str) -> Any:
         """Runs a command on a client's machine. Returns None if it prints no result."""
         endpoints = ",".join(f"https://{address}:7400" for address in addresses)
-        command = ["nsenter", "--net", "--target", self.file(CLIENT, "pid").strip(), str(self.program), *arguments]
+        command = [*self.as_client(), *arguments]
         options = [
             f"--endpoints={endpoints}",
             f"--ca={secrets}/ca.pem",

@@ -191,10 +191,9 @@ guards-replay:
 # Build the Debian package, fully optimised.
 [group("deploy")]
 deb: build-dist
-    cargo deb --version || cargo install cargo-deb --version 3.8.0 --locked --root target/cargo-deb
-    PATH=$PATH:$PWD/target/cargo-deb/bin node/packaging/deb.sh
+    node/packaging/deb.sh target/packaging/meridian.deb target/dist/meridian target/dist/meridian-chaos
 
-# Validate the systemd unit, completions, manual, Dockerfile, chart and Compose file. Needs PyPI.
+# Validate the systemd unit, completions, manual, install.sh, Dockerfile, chart and Compose file. Needs PyPI.
 [group("deploy")]
 packaging BINARY=built:
     node/packaging/check.sh {{BINARY}}
@@ -207,7 +206,7 @@ terraform-check BINARY=built *PARTS:
 # Install the package of `deb` in a clean Debian, and run it there under systemd. Needs root and a Debian mirror.
 [group("deploy"), private]
 packaging-install PACKAGE="target/packaging/meridian.deb":
-    node/packaging/install.sh {{PACKAGE}}
+    node/packaging/deb_test.sh {{PACKAGE}}
 
 # Build the image with buildah, and start a node from it. Needs root and a Debian mirror.
 [group("deploy"), private]
@@ -438,10 +437,11 @@ release-formats:
     cargo test -p meridian-model --test state released:: -- --ignored
     cargo test -p meridian --test e2e released:: -- --ignored
 
-# Run the shell steps of the release workflow, without publishing. Needs root and a Debian mirror.
+# Run the shell steps of the release workflow, without publishing. Needs root, micromamba and a Debian mirror.
 [group("release"), private]
-release-steps *JOBS: build-dist
-    node/packaging/proof/release.sh target/dist/meridian {{JOBS}}
+release-steps *JOBS:
+    node/packaging/portable.sh cargo build --release --locked -p meridian -p meridian-chaos --target-dir target/portable-build
+    node/packaging/proof/release.sh target/portable-build/release/meridian {{JOBS}}
 
 # --- Steps of other recipes ---
 

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# The step of action.yml, which has the variables: finds or builds the programs, runs the scenario, and shows its summary.
+# The step of action.yml, which has the variables: finds or downloads the programs, runs the scenario, and shows its summary.
 set -euo pipefail
 
 as_root() { if [ "$(id -u)" = 0 ]; then "$@"; else sudo "$@"; fi; }
@@ -14,9 +14,11 @@ if [ -n "$PACKAGE" ]; then
     fi
     install_packages "$(realpath "$PACKAGE")"
 elif ! command -v meridian >/dev/null || ! command -v meridian-chaos >/dev/null; then
-    cargo build --release --locked --manifest-path "$GITHUB_ACTION_PATH/../Cargo.toml" --target-dir "$RUNNER_TEMP/meridian" \
-        --package meridian --package meridian-chaos
-    PATH=$RUNNER_TEMP/meridian/release:$PATH
+    # The action's own sources give the version, because a workflow may name the action by a commit.
+    version=$(sed -n 's/^version = "\(.*\)"$/\1/p' "$GITHUB_ACTION_PATH/../Cargo.toml")
+    PATH=$RUNNER_TEMP/meridian:$PATH
+    "$GITHUB_ACTION_PATH/../install.sh" --from "$RELEASES/download/v$version" --to "$RUNNER_TEMP/meridian" ||
+        { echo "cannot install Meridian $version: use the action at the tag of a release, or give it a \`package\`" >&2 && exit 2; }
 fi
 tools=(e2fsprogs haproxy iproute2 libfaketime strace)
 dpkg --status "${tools[@]}" >/dev/null 2>&1 || install_packages "${tools[@]}"

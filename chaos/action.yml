@@ -5,7 +5,7 @@ inputs:
     description: The scenario with your application, as `meridian-chaos copy kill-switch` writes it.
     default: kill-switch.toml
   package:
-    description: The URL or path of Meridian's Debian package. Without it, the action uses the programs on PATH, or else builds them.
+    description: The URL or path of Meridian's Debian package. Without it, the action uses the programs on PATH, or else downloads those of its own release.
     default: ""
   report:
     description: The directory of the report, and the name of its artifact.
@@ -19,6 +19,7 @@ runs:
         SCENARIO: ${{ inputs.scenario }}
         PACKAGE: ${{ inputs.package }}
         REPORT: ${{ inputs.report }}
+        RELEASES: ${{ github.server_url }}/${{ github.action_repository || github.repository }}/releases
     - uses: actions/upload-artifact@v7
       if: always()
       with:

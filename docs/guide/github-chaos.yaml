@@ -5,9 +5,9 @@ on: pull_request
 jobs:
   chaos:
     runs-on: ubuntu-24.04
-    timeout-minutes: 45
+    timeout-minutes: 20
     steps:
       - uses: actions/checkout@v7
       # Build your application here, because it has no network during the run.
-      # OWNER has Meridian's repository. `with: { package: URL }` saves the build of the programs.
-      - uses: OWNER/meridian/chaos@v0.7.0
+      # The action downloads the programs of its release. `with: { package: URL }` gives it a Debian package of your own instead.
+      - uses: OWNER/REPOSITORY/chaos@v0.8.0

@@ -22,7 +22,7 @@ permissions:
   id-token: write
 
 env:
-  # The image of node/packaging/Dockerfile, in your registry. The volume keeps the job's token between its commands.
+  # MERIDIAN_IMAGE is a release's image, or your own build of it. The volume keeps the job's token between its commands.
   MERIDIAN: >-
     docker run --rm --init --interactive --volume ./configs:/configs:ro --workdir /
     --volume meridian-${{ github.run_id }}:/var/lib/meridian --env XDG_CONFIG_HOME=/var/lib/meridian

@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Validates the units, completions, man pages, release notes, Dockerfile, chart and Compose file, and starts clusters from the last two.
+# Validates the units, completions, man pages, release notes, install.sh, Dockerfile, chart and Compose file, and starts clusters from the last two.
 # Parts that lack PyPI or root print SKIPPED. `just deb packaging-install` tests the Debian package, and `just image` the image.
 # Usage: check.sh path/to/meridian
 # shellcheck source=node/tests/harness.sh
@@ -23,6 +23,9 @@ fi
 
 echo "== release notes"
 "$here/notes.sh" >/dev/null
+
+echo "== install.sh"
+"$here/install_test.sh"
 
 echo "== systemd units"
 if command -v systemd-analyze >/dev/null 2>&1; then
@@ -54,19 +57,15 @@ echo "== Dockerfile"
 "$here/lint.sh"
 
 echo "== the Dockerfile's step that makes the package"
-cargo_deb=$target/cargo-deb/bin
-if [ -x "$cargo_deb/cargo-deb" ] || cargo install --quiet cargo-deb --version 3.8.0 --locked --root "${cargo_deb%/bin}"; then
-    mkdir -p "$work"/{src,stand-in}
-    git -C "$here/../.." ls-files -z | tar --create --directory "$here/../.." --null --files-from - | tar --extract --directory "$work/src"
-    # The programs and cargo-deb are built already.
-    ln -s "$here/proof/stand-ins/cargo.sh" "$work/stand-in/cargo"
-    step=$(sed -n '/ AS build-package$/,/^$/{/^    /p}' "$here/Dockerfile")
-    (cd "$work/src" && REAL_CARGO=$(command -v cargo) FINISHED_PROGRAMS=${binary%/*} CARGO_INSTALL_ROOT=${cargo_deb%/bin} \
-        PATH=$work/stand-in:$PATH:$cargo_deb sh -ec "$step")
-    dpkg-deb --contents "$work/src/meridian.deb" | grep meridian-edge.service >/dev/null || fail "the package lacks the unit of edges"
-else
-    echo "SKIPPED the package: cargo-deb cannot be installed"
-fi
+mkdir "$work/src" "$work/stand-in"
+tar --create --directory "$here/../.." Cargo.lock LICENSE-{APACHE,MIT} README.md docs node/packaging terraform/roll.sh |
+    tar --extract --directory "$work/src"
+# The programs are built already, and the files that the step has in / are in the work directory.
+ln -s "$here/proof/stand-ins/cargo.sh" "$work/stand-in/cargo"
+ln -s "$binary" "$work/meridian"
+step=$(sed -n "/ AS build-package\$/,/^\$/{s| /meridian| $work/meridian|g; /^    /p}" "$here/Dockerfile")
+(cd "$work/src" && DPKG_DEB_COMPRESSOR_LEVEL=1 FINISHED_PROGRAMS=${binary%/*} PATH=$work/stand-in:$PATH sh -ec "$step")
+dpkg-deb --contents "$work/meridian.deb" | grep meridian-edge.service >/dev/null || fail "the package lacks the unit of edges"
 
 echo "== the manual's job for GitLab"
 sed -n '/^```yaml$/,/^```$/{/^```/!p}' "$here/../../docs/guide/kill-switch-in-ci.md" >"$work/gitlab-ci.yml"

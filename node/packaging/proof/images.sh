@@ -1,5 +1,5 @@
 # shellcheck shell=bash
-# Builds the Dockerfile without a registry. Both of its base images are made from a fresh Debian, and the `cargo` of the
+# Builds the Dockerfile without a registry. Its base images are made from a fresh Debian, and the `cargo` of the
 # first one copies the finished program.
 # shellcheck source=node/tests/harness.sh
 source "$(dirname "${BASH_SOURCE[0]}")/../../tests/harness.sh"
@@ -46,12 +46,13 @@ make_base_images() {
     local reason
     reason=$("$here/../bootstrap.sh" "$debian") || skip "$reason"
     # The other stages begin from an earlier one or from nothing, and so have no tag.
-    { read -r build_base && read -r runtime_base; } < <(awk '$1 == "FROM" && $2 ~ /:/ { print $2 }' "$here/../Dockerfile")
+    { read -r build_base && read -r files_base && read -r runtime_base; } < <(awk '$1 == "FROM" && $2 ~ /:/ { print $2 }' "$here/../Dockerfile")
 
     copy_packages "$work/build-base" libc6 libacl1 libattr1 libpcre2-8-0 libselinux1 coreutils dash
     install -D "$here/stand-ins/cargo.sh" "$work/build-base/usr/bin/cargo"
     install -D "$binary" "$work/build-base/finished/meridian"
     build "$build_base" "$work/build-base" <<<$'FROM scratch\nCOPY . /\nENV FINISHED_PROGRAMS=/finished'
+    buildah tag "$build_base" "$files_base"
 
     # Like distroless, it has libraries and certificates, and no shell.
     copy_packages "$work/runtime-base" libc6 libgcc-s1

@@ -38,13 +38,9 @@ class Runner:
             "GITHUB_ACTOR": "ann",
             "GITHUB_REPOSITORY": REPOSITORY,
             "GITHUB_STEP_SUMMARY": directory / "summary.md",
-            "GITHUB_WORKSPACE": self.workspace,
-            "GIT_CONFIG_GLOBAL": directory / "gitconfig",
             "LAYERS": directory / "layers",
         }
         self.environment |= {variable: self.expand(value) for variable, value in job.get("env", {}).items()}
-        if label.endswith("-arm"):
-            self.environment["BASH_FUNC_dpkg%%"] = "() { echo arm64; }"
 
     def expand(self, text):
         return re.sub(r"\$\{\{ (.*?) }}", lambda match: self.context[match[1]], text)
@@ -54,6 +50,7 @@ class Runner:
             "actions/checkout": self.check_out,
             "actions/upload-artifact": self.upload,
             "actions/download-artifact": self.download,
+            "mamba-org/setup-micromamba": lambda _inputs: None,
         }
         for step in self.job["steps"]:
             assert step.keys() <= {"name", "run", "uses", "with", "if"} and step.get("if") in [None, "always()"], step
@@ -62,15 +59,14 @@ class Runner:
             if "run" in step:
                 self.run_script(self.expand(step["run"]))
             else:
-                actions[step["uses"].split("@")[0]](step["with"])
+                actions[step["uses"].split("@")[0]](step.get("with"))
         if self.has_failed:
             sys.exit(1)
 
     def run_script(self, script):
         print(f"$ {script.strip()}", flush=True)
-        shell = "sh" if "container" in self.job else "bash"
-        network = [] if re.search("cargo install|apt-get", script) else ONLY_LOOPBACK
-        command = [*network, "unshare", "--mount", "bash", "-ec", PRIVATE_SYSTEM, "bash", shell, "-ec", script]
+        network = [] if "apt-get" in script else ONLY_LOOPBACK
+        command = [*network, "unshare", "--mount", "bash", "-ec", PRIVATE_SYSTEM, "bash", "bash", "-ec", script]
         code = subprocess.call(command, cwd=self.workspace, env=self.environment, stdin=subprocess.DEVNULL)
         if code != 0:
             print(f"FAILED: the step ended with {code}", flush=True)
@@ -108,8 +104,7 @@ def main():
     for name in TopologicalSorter({name: needs(job) for name, job in jobs.items()}).static_order():
         job = jobs[name]
         for label in job["strategy"]["matrix"]["runner"] if "strategy" in job else [job["runs-on"]]:
-            # The last job needs two images, so this machine's image also gets the name of arm64's.
-            can_run = label.startswith("ubuntu") and (name == "image" or not label.endswith("-arm"))
+            can_run = label.startswith("ubuntu") and not label.endswith("-arm")
             if can_run and name in chosen:
                 print(f"== {name} on {label}", flush=True)
                 Runner(name, job, label).run()

@@ -2,7 +2,7 @@
 """Stands in for ssh, scp, systemctl and journalctl on the machines of a page. Links with these names lead here.
 
 systemctl reads the package's real units: their command, user, variables and state directory. It neither sandboxes a service
-nor restarts it. node/packaging/install.sh tests the units under systemd.
+nor restarts it. node/packaging/deb_test.sh tests the units under systemd.
 """
 
 import argparse

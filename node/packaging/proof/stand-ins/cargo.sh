@@ -1,7 +1,7 @@
 #!/bin/sh
-# Answers `cargo build` with the programs in $FINISHED_PROGRAMS, and passes other commands on to $REAL_CARGO.
+# Answers `cargo build` with the programs in $FINISHED_PROGRAMS.
 set -eu
-[ "$1" = build ] || exec "$REAL_CARGO" "$@"
+[ "$1" = build ]
 
 shift
 profile=debug
@@ -10,7 +10,6 @@ while [ $# -gt 0 ]; do
     case $1 in
         --profile) profile=$2 && shift ;;
         --package) packages="$packages $2" && shift ;;
-        --package=*) packages="$packages ${1#*=}" ;;
         --locked) [ -f Cargo.lock ] ;;
         *) echo "the stand-in for cargo does not know $1: add it" >&2 && exit 2 ;;
     esac

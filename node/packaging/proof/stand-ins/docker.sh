@@ -14,6 +14,8 @@ case $* in
         ;;
     # The image is removed, because the next job has another machine.
     "save --output "*) buildah push --quiet "$4" "docker-archive:$3:$4" && buildah rmi "$4" >/dev/null ;;
+    # The job for arm64 has not run, so this machine's image also gets that name.
+    "load --input image-arm64.tar") buildah tag meridian:amd64 meridian:arm64 ;;
     "load --input "*) buildah pull --quiet "docker-archive:$3" ;;
     "login "*" --password-stdin") grep --quiet . && mkdir -p "$PUBLISHED/registry" ;;
     "tag "*) buildah "$@" ;;

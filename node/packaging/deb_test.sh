@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # Installs the package in a fresh Debian container, and runs it there under systemd.
-# Usage: install.sh path/to/meridian.deb. Needs root and a Debian mirror: SKIPPED without.
+# Usage: deb_test.sh path/to/meridian.deb. Needs root and a Debian mirror: SKIPPED without.
 set -euo pipefail
 
 package=$(realpath "${1:?say which package}")
@@ -34,7 +34,7 @@ chroot "$root" meridian-chaos list
 
 echo "== under systemd"
 cp /etc/ssl/certs/ca-certificates.crt "$root"
-install "$here/install_inside.sh" "$root/inside.sh"
+install "$here/deb_test_inside.sh" "$root/inside.sh"
 sed -n 's/.*ssh "$ADDRESS" "\(.*\)".*/\1/p' "$here/../../docs/operations/upgrading.md" >"$root/upgrade.sh"
 cat >"$root/etc/systemd/system/inside.service" <<'UNIT'
 [Unit]

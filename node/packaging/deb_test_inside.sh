@@ -1,5 +1,5 @@
 #!/usr/bin/env bash
-# Runs inside the container of install.sh, and tests the unit's life cycle.
+# Runs inside the container of deb_test.sh, and tests the unit's life cycle.
 set -euo pipefail
 
 fails() { ! "$@"; }
@@ -17,6 +17,10 @@ trap 'echo "FAILED at line $LINENO"; journalctl --no-pager --unit meridian | tai
 
 echo "the runbooks are installed"
 [ -f /usr/share/doc/meridian/docs/operations/alerts/MeridianNoLeader.md ]
+
+slow_start=/proc/sys/net/ipv4/tcp_slow_start_after_idle
+echo "the package alone changes no setting of the kernel"
+[ "$(<$slow_start)" = 1 ]
 
 echo "without a configuration it does not start, and says why"
 fails systemctl start meridian
@@ -53,8 +57,10 @@ for unit in meridian meridian-{agent,mirror}@alone; do
 done
 systemctl daemon-reload
 
-echo "it has started while it waits for others"
+echo "it has started while it waits for others, and has turned off the slow start after a pause"
+echo 1 >$slow_start
 systemctl start meridian
+[ "$(<$slow_start)" = 0 ]
 [ "$(shows ActiveState)" = active ]
 until_status "no membership yet"
 shows StatusText
@@ -114,8 +120,9 @@ install --mode 644 /tmp/cluster/ca.pem /etc/meridian-ca.pem
 key=$(meridian key create shop/live)
 printf '%s\n' "MERIDIAN_SDK_KEY=$key" MERIDIAN_CA=/etc/meridian-ca.pem "OPTIONS=--base-port 7500" >/etc/meridian/agent-shop.env
 from_agent() { meridian get shop/live --endpoints http://127.0.0.1:7500 --token "$key"; }
+echo 1 >$slow_start
 systemctl start meridian-agent@shop
-[ "$(from_agent)" = 1 ]
+[ "$(from_agent) $(<$slow_start)" = "1 1" ]
 systemctl stop meridian
 systemctl restart meridian-agent@shop
 [ "$(from_agent)" = 1 ]

@@ -97,6 +97,8 @@ def first_boot_survives_failing_and_late_calls() -> None:
     cloud.flaky = False
     tells(voters[1], "ServiceUnavailable: ec2:AttachVolume")
     assert voters[1].shell("stat --format %u /var/lib/meridian/identity") == "740"
+    for machine in [voters[1], learner]:
+        assert machine.shell("cat /proc/sys/net/ipv4/tcp_slow_start_after_idle") == "0"
 
 
 def first_publish_works_from_the_output_operate() -> None:

@@ -9,7 +9,8 @@ work=$(mktemp -d)
 packaging=$work/node/packaging
 trap 'rm -rf "$work"' EXIT
 cd "$(dirname "$0")/../.."
-git ls-files Cargo.toml terraform node/packaging chaos/harness node/tests/{{harness,run}.sh,conftest.py,pytest.ini,prometheus} docs |
+git ls-files Cargo.{toml,lock} LICENSE-* README.md install.sh terraform node/packaging chaos/{action.yml,harness} \
+    node/tests/{{harness,run}.sh,conftest.py,pytest.ini,prometheus} docs |
     xargs cp --parents --target-directory "$work"
 cd "$work/terraform/modules"
 
@@ -29,7 +30,7 @@ passes() {
     plans) env --unset TF_REATTACH_PROVIDERS ../check.sh "${programs[0]}" plans ;;
     cdn) node ../tests/uncacheable.js "${programs[0]}" ;;
     packaging) "$packaging/check.sh" "${programs[0]}" ;;
-    debian) "$packaging/install.sh" "$package" ;;
+    debian) "$packaging/deb_test.sh" "$package" ;;
     prometheus) "$work/node/tests/run.sh" ./meridian prometheus ;;
     *) ../tests/days/run.sh "${programs[@]}" "$1" ;;
     esac >"$work/said" 2>&1

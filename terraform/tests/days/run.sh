@@ -31,6 +31,8 @@ trap 'trap "" TERM; exit 143' TERM
 TF_REATTACH_PROVIDERS=$(jq --compact-output '.[].Pid = 1' <<<"$TF_REATTACH_PROVIDERS")
 script=${LOST_REGION:+lost_region.py}
 export PYTHONPATH=$PYTHONPATH:..
+# A machine may change the kernel's settings for its own network.
+export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
 CONTROL_GROUP=/sys/fs/cgroup$own SYSTEMD_NSPAWN_UNIFIED_HIERARCHY=1 no_proxy='*' unshare --net --pid --mount-proc --kill-child bash -ec '
     mount --bind "$0" /sys/fs/cgroup
     mount -t tmpfs tmpfs /run

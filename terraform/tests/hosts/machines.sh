@@ -43,6 +43,8 @@ boot() {
             mkdir -p "$hierarchy/$cgroup/$1"
             echo "$BASHPID" >"$hierarchy/$cgroup/$1/cgroup.procs"
         done
+        # A machine may change the kernel's settings for its own network.
+        export SYSTEMD_NSPAWN_API_VFS_WRITABLE=network
         exec systemd-nspawn --quiet --boot --console=pipe --register=no --keep-unit --machine "machine-$1" --directory "$root" \
             --network-namespace-path "/run/netns/machine-$1" --resolv-conf=off --link-journal=no
     ) </dev/null >"$work/machine-$1/boot.log" 2>&1 &

@@ -80,6 +80,16 @@ test_in() {
     terraform -chdir="$1" test "${@:2}"
 }
 
+# The part `hosts` takes too long for every change, so at least its configuration has to fit the module.
+validate_hosts_test() (
+    install -D --target-directory "$work/form/tests/hosts" tests/hosts/main.tf
+    ln -s "$PWD/modules" "$work/form"
+    cd "$work/form/tests/hosts" || exit
+    echo '10.1.0.5 ssh-ed25519 AAAA' | tee known_hosts >"the operator's %h \$key"
+    terraform get >/dev/null
+    terraform validate
+)
+
 check_form() {
     local stale="is out of date: run \`just terraform-readme\`"
     ./readme.py --check
@@ -91,8 +101,7 @@ check_form() {
     for file in examples/*/*.example image/*.hcl; do terraform fmt - <"$file" | diff "$file" -; done
     tests/replace.sh
     tests/hosts/filters.sh
-    # The runs that apply this configuration take too long for every change.
-    { terraform -chdir=tests/hosts get && terraform -chdir=tests/hosts validate; } >/dev/null
+    validate_hosts_test
     require node
     node tests/uncacheable.js "$binary"
     reason=$(install_packages npm "$target/terraform-lint" eslint@10.17.0 @eslint/js@10.0.1) || skip "the lints of JavaScript: $reason"

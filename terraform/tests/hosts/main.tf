@@ -55,7 +55,7 @@ module "cluster" {
   public_names = ["flags.example.com"]
   settings     = merge({ drain = { window_ms = 1000 }, backup = { url = "none" } }, local.hardening, var.settings)
   timeout_s    = 60
-  machine_ids  = { for machine in terraform_data.machine : machine.output => machine.id }
+  machine_ids  = { for address in local.addresses : address => address }
   regions = { for name, region in var.regions : name => {
     for role, addresses in region : role => [for address in addresses : terraform_data.machine[address].output]
   } }

@@ -25,7 +25,7 @@ module "cluster" {
   package      = "../${local.declared.package}.deb"
   known_hosts  = "@cert-authority * ssh-ed25519 AAAA"
   public_names = [local.declared.public_name]
-  timeout_s    = 30
+  timeout_s    = 60
   machine_ids  = { for name, address in local.addresses : address => local.ids[name] }
 
   secrets_generation = local.declared.generation

@@ -68,8 +68,8 @@ def destroyed(changes: dict[str, str]) -> list[str]:
 
 
 def lost_in_upgrade(changes: dict[str, str]) -> list[str]:
-    """Leaves out the target group and the listener of 0.7.0 that carried no client."""
-    return [it for it in destroyed(changes) if not it.endswith((".aws_lb_target_group.ready", ".aws_lb_listener.ready"))]
+    """Leaves out the listener of 0.7.0 that carried no client."""
+    return [it for it in destroyed(changes) if not it.endswith(".aws_lb_listener.ready")]
 
 
 def instances() -> list[tuple[str, dict[str, Any]]]:

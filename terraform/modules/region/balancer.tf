@@ -77,3 +77,12 @@ resource "aws_lb_listener" "this" {
     target_group_arn = aws_lb_target_group.this[each.key].arn
   }
 }
+
+# Terraform would delete this target group of 0.7.0 first, and then fail to detach the Auto Scaling groups from it.
+removed {
+  from = aws_lb_target_group.ready
+
+  lifecycle {
+    destroy = false
+  }
+}

@@ -269,7 +269,7 @@ roll_out() {
     done
     forget_undeclared
     if [ ${#changed[@]} -gt 0 ]; then
-        PATH=$DIRECTORY:$PATH "$ROLL" --timeout 60s "${changed[@]}" -- bash "$0" restart ||
+        PATH=$DIRECTORY:$PATH "$ROLL" --timeout 60s --pause 0s "${changed[@]}" -- bash "$0" restart ||
             { echo "or change it back, and apply again" >&2; exit 1; }
     fi
     "$DIRECTORY/meridian" status --wait healthy --timeout 60s
@@ -281,7 +281,7 @@ restart() {
     of_node
     stop TERM
     start
-    # It is drained, and so not ready.
+    # It may be drained, and so not ready.
     wait_until livez
 }
 

@@ -40,7 +40,7 @@ LOOPS = {
 # By default, SDKs poll flags every 10 s or more, and lists every 60 s.
 QUICK_S = 4
 QUICK_LISTS_S = 20
-# These accept no shorter intervals than 5 and 30 s.
+# It polls lists every 30 s at most.
 SLOW_POLLER = "statsig-legacy-node"
 # It loses changes of a list, as its set-up says.
 LOSES_LISTS = "statsig-java"
@@ -186,7 +186,7 @@ def follow(client, matrix):
         waits = [seconds_until(verb == "resume", "flag", verb, "checkout") for verb in ["stop", "resume"] * 2]
         # Each later change comes just after a poll, and so waits for a whole interval. A busy machine delays only some of them.
         wait_s = min(waits[1:])
-        check(wait_s < QUICK_S * (4 if is_page else 2 if client.name == SLOW_POLLER else 1), f"changes take {waits} s")
+        check(wait_s < QUICK_S * (4 if is_page else 1), f"changes take {waits} s")
 
         agent.stop()
         edit("flag", "stop", "checkout")

@@ -105,9 +105,11 @@ const statsig = require("statsig-node");
 async function main() {
   await statsig.initialize("secret-…", {
     api: "http://127.0.0.1:7402/v1",
-    rulesetsSyncIntervalMs: 5000, idListsSyncIntervalMs: 30000, // the shortest that it accepts
+    idListsSyncIntervalMs: 30000, // the shortest that it accepts
   });
+  const polling = setInterval(() => statsig.syncConfigSpecs(), 1000); // its own timer cannot go below 5 s
   console.log(statsig.checkGate({ userID: "user-1" }, "checkout"));
+  clearInterval(polling);
   await statsig.shutdownAsync(); // sends the last events
 }
 main();`,

@@ -138,6 +138,8 @@ impl<S: Handler> ConnectionContext<S> {
         guard: SocketGuard,
         ticket: &Ticket,
     ) -> Result<(), Reason> {
+        const HUNG_UP: [io::ErrorKind; 3] =
+            [io::ErrorKind::UnexpectedEof, io::ErrorKind::ConnectionReset, io::ErrorKind::BrokenPipe];
         let meter = Meter::default();
         let Some(tls) = &self.options.tls else {
             return self.serve_http(meter.attach(socket), meter, origin, guard, ticket).await;
@@ -150,8 +152,9 @@ impl<S: Handler> ConnectionContext<S> {
         let Some(handshake) = self.stopping.run_until_cancelled(handshake).await else { return Ok(()) };
         let stream = match handshake.map_err(|_| Reason::HandshakeLate)? {
             Ok(stream) => stream,
-            // The other voters, and the health checks of balancers, only connect.
-            Err(_) if meter.bytes() == 0 => return Ok(()),
+            // The other voters and the health checks of balancers only connect, and a command does not wait for a distant
+            // node if a nearer one has answered.
+            Err(error) if HUNG_UP.contains(&error.kind()) => return Ok(()),
             Err(error) => {
                 tracing::debug!(%error, "a tls handshake failed");
                 return Err(Reason::HandshakeFailed);

@@ -107,6 +107,17 @@ async fn garbage_handshakes_are_refused() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn client_that_hangs_up_is_not_counted_as_refused() {
+    let node = Encrypted::start(&[]);
+    let mut socket = TcpStream::connect(node.target.http()).await.unwrap();
+    socket.write_all(&client_hello(&node.connector).await).await.unwrap();
+    socket.shutdown().await.unwrap();
+    socket.read_to_end(&mut Vec::new()).await.unwrap();
+    assert!(node.is_serving().await);
+    assert_eq!(node.target.refused("http", "HandshakeFailed"), 0);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn unfinished_handshakes_time_out() {
     let node = Encrypted::start(&[("MERIDIAN_NETWORK__HANDSHAKE_TIMEOUT_MS", SHORT_TIMEOUT_MS)]);
     let hello = client_hello(&node.connector).await;

@@ -357,7 +357,7 @@ sim-mutants *ARGS: (simulate "mutants" ARGS)
 bench *ARGS:
     for script in polls evaluation faults hung streams; do just measure "$script"; done
     just measure serving --plots docs/benchmarks {{ARGS}}
-    for script in publish failover everyday large distance history year sizing instructions uptime environments; do just measure "$script"; done
+    for script in publish failover everyday one_flag large distance history year sizing instructions uptime environments; do just measure "$script"; done
 
 # Run one script of `bench`, such as `streams`.
 [group("measure")]

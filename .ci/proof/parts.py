@@ -58,6 +58,7 @@ WEEKLY = {
     "bench-publish": "measure publish",
     "bench-leader-loss": "measure failover",
     "bench-everyday": "measure everyday",
+    "bench-one-flag": "measure one_flag",
     "bench-large": "measure large",
     "bench-distance": "measure distance",
     "bench-history": "measure history",

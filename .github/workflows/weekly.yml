@@ -52,7 +52,7 @@ jobs:
           - name: bench-reads
             parts: bench-polls bench-evaluation bench-everyday bench-streams bench-serving bench-sizing bench-instructions bench-agent bench-overload
           - name: bench-writes
-            parts: bench-publish bench-large bench-distance bench-history bench-faults bench-hung bench-failover bench-leader-loss
+            parts: bench-publish bench-one-flag bench-large bench-distance bench-history bench-faults bench-hung bench-failover bench-leader-loss
     # A shared runner is too noisy to judge times, and lacks the flagd daemon.
     continue-on-error: ${{ startsWith(matrix.name, 'bench-') }}
     steps:

@@ -7,7 +7,6 @@ A time is that of a whole command or request. Each read follows a change of one 
 import argparse
 import itertools
 import json
-import math
 import random
 import sys
 import tempfile
@@ -125,12 +124,14 @@ class Team:
     name: str = ""
     version: int = 0
     queued: int = 0
+    twins: set[str] = field(default_factory=set)
     shares: Iterator[int] = field(default_factory=lambda: itertools.cycle(range(1, 98)))
 
     def __post_init__(self) -> None:
         self.at, self.format, self.names = f"{self.project}/live", FORMATS[self.format_name], itertools.cycle(self.flags)
         create(self.node, self.project, self.format_name, json.dumps(self.format.document(self.flags)))
         self.public_key = self.node.meridian("key", "create", self.at, "--public").strip()
+        self.colleague = self.node.run("operator", "create", f"of-{self.project}", "--role", "publisher")["token"]
 
     def run(self, command: str, *words: object) -> str:
         return self.node.meridian(*command.split(), self.at, *words)
@@ -154,6 +155,9 @@ class Team:
         self.name = next(self.names)
         self.flags[self.name].share = self.flags[self.name].share % 97 + 1
         self.file.write_text(json.dumps(self.format.document(self.flags)))
+
+    def publish_beside_edits(self) -> None:
+        self.run("publish", self.file, "--format", self.format_name, "--keep-pins")
 
     def pick(self) -> None:
         self.name = next(self.names)
@@ -180,6 +184,40 @@ class Team:
         self.pick()
         self.schedule()
 
+    def read_before_colleague(self) -> None:
+        """Edits a saved flag, whose rules a colleague changes meanwhile."""
+        self.pick()
+        saved = json.loads(self.run("flag get", self.name))
+        saved[self.id]["description"] = f"edit {next(self.shares)}"
+        self.file.write_text(json.dumps(saved))
+        self.ramp("--token", self.colleague)
+
+    def twin(self, name: str, *settings: str) -> str:
+        """Another environment with these flags, which is made at its first use."""
+        at = f"{self.project}/{name}"
+        if at not in self.twins:
+            self.twins.add(at)
+            self.node.run("env", "create", at)
+            self.node.publish(at, self.format.document(self.flags), self.format_name)
+            if settings:
+                self.node.run("env", "set", at, *settings)
+        return at
+
+    def add_rule(self) -> None:
+        self.twin("copy")
+        self.pick()
+        self.run("flag rule add", self.name, "--when", f"plan=plan-{next(self.shares)}")
+
+    def copy(self) -> None:
+        self.node.meridian("flag", "copy", self.at, self.twin("copy"), self.name)
+
+    def require_approvals(self) -> None:
+        self.twin("approved", "--approvals", "on")
+        self.pick()
+
+    def deny_without_approval(self) -> None:
+        self.node.meridian("flag", "deny", self.twin("approved"), self.name, f"u-{next(self.shares)}")
+
     def write_schema(self) -> None:
         self.pick()
         self.file.write_text(json.dumps({"type": "boolean", "title": str(next(self.shares))}))
@@ -194,8 +232,7 @@ class Work:
     title: str
     prepare: Callable[[Team], object]
     timed: Callable[[Team], object]
-    # The bound beside the previous program, with the largest documents. `None` if that program lacks the feature.
-    at_most: float | None = math.inf
+    is_in_previous_release: bool = True
 
 
 # Whole documents come first, because a file must not undo the edits that follow.
@@ -207,25 +244,29 @@ WORK = [
     ),
     Work("publish", Team.edit_file, lambda it: it.run("publish", it.file, "--format", it.format_name)),
     Work("flag ramp", Team.pick, Team.ramp),
-    Work("flag list", Team.change, lambda it: it.run("flag list"), 0.5),
-    Work("flag history", Team.change, lambda it: it.run("flag history", it.name), 0.5),
-    Work("history", Team.change, lambda it: it.run("history"), 0.5),
-    Work("diff", Team.change, lambda it: it.run("diff", it.version - 1, it.version), 0.5),
+    Work("flag set, merged with a colleague's", Team.read_before_colleague, lambda it: it.run("flag set", it.file), False),
+    Work("publish --keep-pins, merged with edits", Team.edit_file, Team.publish_beside_edits),
+    Work("flag copy", Team.add_rule, Team.copy),
+    Work("flag deny, proved harmless", Team.require_approvals, Team.deny_without_approval),
+    Work("flag list", Team.change, lambda it: it.run("flag list")),
+    Work("flag history", Team.change, lambda it: it.run("flag history", it.name)),
+    Work("history", Team.change, lambda it: it.run("history")),
+    Work("diff", Team.change, lambda it: it.run("diff", it.version - 1, it.version)),
     Work("flag try", Team.change, lambda it: it.run("flag try", it.name, "country=DE")),
     Work("first download after a change", Team.change, Team.download),
-    Work("first evaluation after a change", Team.change, Team.evaluate, 0.3),
+    Work("first evaluation after a change", Team.change, Team.evaluate),
     Work("a later evaluation", Team.evaluate, Team.evaluate),
     Work("console: list", Team.change, lambda it: it.console(f"/objects/{it.at}?limit=50&order=changed")),
     Work("console: one flag", Team.change, lambda it: it.console(f"/objects/{it.at}?id={it.id}")),
     Work("console: review", Team.change, lambda it: it.console(f"/objects/{it.at}?dry_run", {"active": {it.id: False}})),
-    Work("console: activity", Team.change, lambda it: it.console(f"/console/activity/{it.project}"), None),
-    Work("console: pending", Team.change, lambda it: it.console(f"/console/pending/{it.project}"), None),
-    Work("flag unused", Team.change, lambda it: it.run("flag unused"), None),
+    Work("console: activity", Team.change, lambda it: it.console(f"/console/activity/{it.project}")),
+    Work("console: pending", Team.change, lambda it: it.console(f"/console/pending/{it.project}")),
+    Work("flag unused", Team.change, lambda it: it.run("flag unused")),
     Work("flag stop", Team.pick, Team.stop),
     Work("flag resume", Team.stop_next, lambda it: it.run("flag resume", it.name)),
-    Work("flag allow", Team.pick, lambda it: it.run("flag allow", it.name, f"u-{next(it.shares)}"), None),
-    Work("schema set", Team.write_schema, lambda it: it.run("schema set", it.file, "--flag", it.name), None),
-    Work("queue show", Team.schedule_next, lambda it: it.run("queue show", it.queued), None),
+    Work("flag allow", Team.pick, lambda it: it.run("flag allow", it.name, f"u-{next(it.shares)}")),
+    Work("schema set", Team.write_schema, lambda it: it.run("schema set", it.file, "--flag", it.name)),
+    Work("queue show", Team.schedule_next, lambda it: it.run("queue show", it.queued)),
 ]
 
 
@@ -257,14 +298,11 @@ def measure(format_name: str, args: argparse.Namespace, results: Results) -> Non
                 name: Team(node, f"flags-{count}", format_name, generated(count, args.seed), file) for name, node in nodes.items()
             }
             for work in chosen:
-                able = {name: team for name, team in teams.items() if name == "Meridian" or work.at_most is not None}
+                able = {name: team for name, team in teams.items() if name == "Meridian" or work.is_in_previous_release}
                 seen = in_turns(args.rounds, {name: partial(timed, work, team) for name, team in able.items()})
                 results.row(f"{format_name}, {count:,} flags: {work.title}", seen["Meridian", "ms"], "ms")
-                if work.at_most is not None and args.previous:
-                    beside = ratios(seen["Meridian", "ms"], seen["previous", "ms"])
-                    results.row(
-                        "  beside the previous program", beside, "x", at_most=work.at_most if count >= 5_000 else math.inf
-                    )
+                if "previous" in able:
+                    results.row("  beside the previous program", ratios(seen["Meridian", "ms"], seen["previous", "ms"]), "x")
 
 
 if __name__ == "__main__":

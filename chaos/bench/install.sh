@@ -25,7 +25,7 @@ unleash_edge() {
 case ${1:?name a benchmark} in
     polls) from_debian wrk ;;
     evaluation) from_debian wrk && unleash_edge ;;
-    streams | publish | failover) etcd ;;
+    streams | publish | failover | distance) etcd ;;
     instructions) from_debian valgrind ;;
     # With `true` in the place of meridian-chaos, the script only installs the SDKs.
     overload) chaos/sdks.sh target/dist/meridian true ;;

@@ -15,7 +15,8 @@ from subprocess import PIPE
 from typing import Any
 
 import harness
-from harness import ENVIRONMENT, TOKEN, Client, CommandError, Process, RoundTrips, fetch, running, started
+from harness import ENVIRONMENT, REGIONS, TOKEN, Client, CommandError, Process, fetch, running, started
+from harness.cluster import Tls
 
 # The node checks every rate limit, and the load reaches none.
 HIGH_LIMITS = {
@@ -163,17 +164,21 @@ def create(node: Node, name: str, document_format: str, text: str) -> str:
 
 @contextmanager
 def cluster(
-    binary: str, settings: dict[str, str], size: int = 3, launcher: Sequence[str] = (), round_trips_ms: RoundTrips | None = None
+    binary: str, settings: dict[str, str], size: int = 3, launcher: Sequence[str] = (), round_trip_ms: int = 0, tls: Tls = "none"
 ) -> Iterator[Node]:
-    """Runs a cluster in a temporary directory and yields its leader. `settings` are environment variables."""
+    """Runs a cluster in a temporary directory and yields its leader. `settings` are environment variables.
+
+    With a round trip, the nodes have the timers that `meridian init` chooses for several regions.
+    """
+    round_trips_ms = dict.fromkeys(itertools.combinations(REGIONS, 2), round_trip_ms) if round_trip_ms else None
     with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory:
         nodes = Node.voters([binary] * size, Path(directory))
         for node in nodes:
-            node.variables |= settings
+            node.variables |= ({"MERIDIAN_RAFT__PROFILE": "wan"} if round_trip_ms else {}) | settings
             # A benchmark counts the calls that fail within the shipped timeouts.
             del node.environment["MERIDIAN_DEADLINE"], node.environment["MERIDIAN_ATTEMPT_TIMEOUT"]
             node.command[:0] = launcher
-        with harness.cluster(nodes, round_trips_ms=round_trips_ms) as started_cluster:
+        with harness.cluster(nodes, tls=tls, round_trips_ms=round_trips_ms) as started_cluster:
             for node in nodes:
                 node.cluster = started_cluster
             yield started_cluster.leader()

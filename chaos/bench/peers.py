@@ -10,7 +10,7 @@ from contextlib import ExitStack, contextmanager, suppress
 from dataclasses import dataclass
 from pathlib import Path
 
-from harness import Process, fetch, reserve_address, reserve_ports, started, until
+from harness import Process, at_distances, fetch, reserve_address, reserve_ports, started, until
 
 
 @dataclass(frozen=True)
@@ -52,16 +52,19 @@ class Etcd:
 
 
 @contextmanager
-def etcd(program: str, *settings: str) -> Iterator[Etcd]:
-    """Three durable members, with default settings except these options."""
-    cluster, peers = Etcd([], [reserve_address() for _ in range(3)]), [f"http://{reserve_address()}" for _ in range(3)]
+def etcd(program: str, *settings: str, round_trip_ms: int = 0) -> Iterator[Etcd]:
+    """Three durable members, with default settings except these options. Only the way between them is delayed."""
+    cluster, ports = Etcd([], [reserve_address() for _ in range(3)]), [reserve_ports() for _ in range(3)]
+    hosts = [f"etcd-{index}.test" if round_trip_ms else "127.0.0.1" for index in range(3)]
+    peers = [f"http://{host}:{port}" for host, port in zip(hosts, ports, strict=True)]
     members = ",".join(f"n{index}={peer}" for index, peer in enumerate(peers))
     with tempfile.TemporaryDirectory(prefix="meridian-bench-") as directory, ExitStack() as stack:
+        in_region = at_distances(Path(directory, "hosts"), dict.fromkeys(hosts, round_trip_ms)) if round_trip_ms else []
         for index, peer in enumerate(peers):
             options = [f"--name=n{index}", f"--data-dir={directory}/n{index}", f"--initial-cluster={members}"]
             options += [f"--{kind}-client-urls=http://{cluster.addresses[index]}" for kind in ("listen", "advertise")]
-            options += [f"--{kind}-peer-urls={peer}" for kind in ("listen", "initial-advertise")]
-            command = [program, *options, *settings, "--logger=zap", "--log-level=error"]
+            options += [f"--listen-peer-urls=http://127.0.0.1:{ports[index]}", f"--initial-advertise-peer-urls={peer}"]
+            command = [*in_region, program, *options, *settings, "--logger=zap", "--log-level=error"]
             cluster.processes.append(stack.enter_context(started(command)).process)
         until(cluster.leader, "a leader of etcd", 30)
         yield cluster

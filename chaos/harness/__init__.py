@@ -12,7 +12,8 @@ from .manual import example
 from .needs import ROOT, TARGET, UNAVAILABLE, build, install, isolate, require
 from .nginx import nginx
 from .node import NO_SHEDDING, REGIONS, Node
+from .packets import set_slow_start_after_idle
 from .processes import ENVIRONMENT, CommandError, Daemon, Process, run, running, started, tail
-from .regions import CONTINENTS_MS, RoundTrips, name_of
+from .regions import CONTINENTS_MS, RoundTrips, at_distances, name_of
 from .relay import Relay
 from .timers import ELECTIONS, NO_ELECTIONS

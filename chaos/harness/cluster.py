@@ -78,9 +78,9 @@ def cluster(nodes: list[N], *, tls: Tls = "none", round_trips_ms: RoundTrips | N
         node.config["founders"] = [founder(voter, hosts[voter]) for voter in voters]
     if tls != "none":
         certify(hosts, tls, nodes[0].data_dir.with_name("certificates"))
+    if round_trips_ms is not None:
+        place(nodes, round_trips_ms)
     with ExitStack() as stack:
-        if round_trips_ms is not None:
-            place(nodes, round_trips_ms, stack)
         for node in nodes:
             stack.enter_context(node)
         running = Cluster(nodes, stack)

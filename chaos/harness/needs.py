@@ -3,6 +3,7 @@
 import ctypes
 import os
 import shutil
+from functools import cache
 from pathlib import Path
 from unittest import SkipTest
 
@@ -45,6 +46,7 @@ def unshare(namespace: str) -> list[str]:
     return words
 
 
+@cache
 def isolate() -> None:
     """Moves this process for good into a network that has only loopback. It must not have other threads."""
     require("ip")

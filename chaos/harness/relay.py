@@ -1,4 +1,4 @@
-"""A TCP relay that delays bytes, and counts those of the server."""
+"""A TCP relay that counts the bytes of each direction."""
 
 import asyncio
 import threading
@@ -7,8 +7,8 @@ from functools import cache
 
 
 class Relay:
-    def __init__(self, server: str, host: str = "127.0.0.1", port: int = 0, round_trip_ms: float = 0) -> None:
-        self.server, self.delay_s = server, round_trip_ms / 2_000
+    def __init__(self, server: str, host: str = "127.0.0.1", port: int = 0) -> None:
+        self.server = server
         self.sent_bytes = 0
         self.received_bytes = 0
         self.listener = asyncio.run_coroutine_threadsafe(asyncio.start_server(self.connect, host, port), shared_loop()).result()
@@ -27,20 +27,15 @@ class Relay:
 
     async def copy(self, reader: asyncio.StreamReader, writer: asyncio.StreamWriter, is_from_server: bool = False) -> None:
         """Copies one direction of a connection. The windows of HTTP/2 bound the bytes under way."""
-
-        def send(data: bytes) -> None:
-            if not writer.is_closing():
-                writer.write(data)
-
-        loop = asyncio.get_running_loop()
         with suppress(OSError):
             while data := await reader.read(1 << 18):
                 if is_from_server:
                     self.sent_bytes += len(data)
                 else:
                     self.received_bytes += len(data)
-                loop.call_later(self.delay_s, send, data)
-        loop.call_later(self.delay_s, writer.close)
+                if not writer.is_closing():
+                    writer.write(data)
+        writer.close()
 
 
 @cache

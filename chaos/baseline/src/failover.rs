@@ -18,9 +18,6 @@ use crate::{etcd, writes};
 
 const ATTEMPT_INTERVAL: Duration = Duration::from_millis(5);
 
-/// Ends the attempts that a member has passed on to a frozen leader, before they fill its queues.
-const ATTEMPT_TIMEOUT: Duration = Duration::from_millis(100);
-
 const DEADLINE: Duration = Duration::from_secs(30);
 
 /// Print `ready`, wait for a line, and then print the milliseconds until one of the members acknowledges a write
@@ -33,6 +30,9 @@ pub(crate) struct Args {
     /// The servers are etcd
     #[arg(long)]
     etcd: bool,
+    /// Ends the attempts that a member has passed on to a frozen leader, before they fill its queues
+    #[arg(long, default_value_t = 100)]
+    attempt_timeout_ms: u64,
     #[arg(long, env = "MERIDIAN_TOKEN", hide_env_values = true)]
     token: String,
 }
@@ -51,6 +51,7 @@ pub(crate) async fn run(args: Args) -> anyhow::Result<()> {
 
 async fn first_write(args: &Args, channels: &[Channel]) -> anyhow::Result<()> {
     let template = Document::new(1_024);
+    let patience = Duration::from_millis(args.attempt_timeout_ms);
     let (mut attempts, mut ticks, mut number) = (JoinSet::new(), interval(ATTEMPT_INTERVAL), 0);
     loop {
         tokio::select! {
@@ -60,11 +61,11 @@ async fn first_write(args: &Args, channels: &[Channel]) -> anyhow::Result<()> {
                 let (name, document) = (args.name.clone(), template.numbered(number));
                 if args.etcd {
                     let request = tonic::Request::new(etcd::PutRequest { key: name, value: document });
-                    attempts.spawn(is_acknowledged(channel, etcd::PUT, request));
+                    attempts.spawn(is_acknowledged(channel, etcd::PUT, request, patience));
                 } else {
                     let mut request = tonic::Request::new(writes::publish(name, Format::Json, document));
                     request.metadata_mut().insert("authorization", format!("Bearer {}", args.token).parse()?);
-                    attempts.spawn(is_acknowledged(channel, Method::WRITE, request));
+                    attempts.spawn(is_acknowledged(channel, Method::WRITE, request, patience));
                 }
             },
         }
@@ -75,8 +76,9 @@ async fn is_acknowledged<M: prost::Message + 'static>(
     channel: Channel,
     method: Method,
     mut request: tonic::Request<M>,
+    patience: Duration,
 ) -> bool {
-    request.set_timeout(ATTEMPT_TIMEOUT);
+    request.set_timeout(patience);
     let mut grpc = Grpc::new(channel);
     let path = PathAndQuery::from_static(method.path);
     grpc.ready().await.is_ok() && grpc.unary(request, path, ProstCodec::<M, ()>::default()).await.is_ok()

@@ -5,7 +5,6 @@ use std::collections::{BTreeSet, HashMap, HashSet};
 
 use bytes::Bytes;
 use meridian_model::Shown;
-use meridian_model::bounds::MAX_DOCUMENT_BYTES;
 
 use super::Change;
 use crate::findings::{Finding, rule};
@@ -14,7 +13,7 @@ use crate::json::path::Path;
 use crate::json::text::rewrite_entries;
 use crate::json::{Kind, Node, find};
 use crate::objects::stop::{SafeValue, has_record};
-use crate::objects::{Connection, Id, Index, Object, ObjectError, REST, Reference, Type};
+use crate::objects::{Connection, Id, Index, ObjectError, REST, Reference, Type};
 use crate::rules;
 
 /// Further objects are only counted, so that the answer stays small.
@@ -193,20 +192,6 @@ fn opens(old: &Index, new: &Index, changes: &[(Id, Change)]) -> Vec<Finding> {
         .collect()
 }
 
-/// Whether the findings about some `objects` of a flagd set hold without the others. Those of a whole set are that it has no
-/// flags, that its list has a key twice, and that it is too large with its evaluators in place.
-fn has_separate_flags(set: &Index, objects: &[&Object]) -> bool {
-    let is_list = set.root().entries().iter().any(|(_, part)| part.kind() == Kind::Array);
-    let mut uses = set.references().iter().filter(|reference| reference.connection == Connection::Uses);
-    let expanded_bytes = uses.try_fold(set.document().len(), |bytes, Reference { from, to, .. }| {
-        // Evaluators that refer to each other multiply.
-        (set.get(from)?.of_type == Type::Flag).then_some(bytes + set.get(to)?.span.len())
-    });
-    !is_list
-        && objects.iter().any(|object| object.of_type == Type::Flag)
-        && expanded_bytes.is_some_and(|bytes| bytes <= MAX_DOCUMENT_BYTES)
-}
-
 /// The places whose findings a change answers for.
 struct Scope<'a> {
     old: &'a Index,
@@ -240,7 +225,7 @@ impl<'a> Scope<'a> {
         let named = new.indirectly_from(&ids, |_| true).into_iter().map(|reference| &*reference.to);
         let needed: HashSet<&str> = named.chain(ids).collect();
         let objects: Vec<_> = new.objects().iter().filter(|object| needed.contains(&*object.id)).collect();
-        if dialect(new.format()).expands && !has_separate_flags(new, &objects) {
+        if !(dialect(new.format()).can_check_apart)(new, &objects) {
             return None;
         }
         let keys = objects.iter().flat_map(|object| new.conditions_of(object));

@@ -19,7 +19,9 @@ pub(crate) struct Dialect {
     /// Validates a document that is JSON.
     pub(super) check: fn(Node<'_>, &mut Findings),
     /// Whether the references in a short document can stand for megabytes, which `check` reads.
-    pub(crate) expands: bool,
+    pub(super) expands: bool,
+    /// Whether the findings about these objects, which include all that they name, hold without the rest of the document.
+    pub(crate) can_check_apart: fn(&Index, &[&Object]) -> bool,
     /// `None` if any top-level member is right.
     pub(super) top_level: Option<TopLevel>,
     /// What still names the objects among these ids that were deleted, and is not a reference of the index.

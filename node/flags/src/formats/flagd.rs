@@ -5,6 +5,7 @@
 //! provider rejects is a warning.
 
 mod evaluators;
+mod excerpt;
 mod expression;
 mod logic;
 mod objects;
@@ -47,6 +48,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     envelope_bytes: 0,
     check,
     expands: true,
+    can_check_apart: excerpt::has_separate_flags,
     top_level: Some(TopLevel {
         names: top_level_names,
         object_parts: &FLAG_PARTS,

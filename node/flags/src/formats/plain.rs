@@ -31,6 +31,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     envelope_bytes: 0,
     check: check_switches,
     expands: false,
+    can_check_apart: |_, _| true,
     top_level: None,
     leftovers: |_, _| Vec::new(),
     effect: |index, entry, is_on| match Node::of(index.source(entry)).kind() {

@@ -48,6 +48,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     envelope_bytes: STATSIG_ENVELOPE_BYTES,
     check,
     expands: false,
+    can_check_apart: |_, _| true,
     top_level: Some(TopLevel {
         names: top_level_names,
         object_parts: &SPEC_PARTS,

@@ -42,6 +42,7 @@ pub(super) static DIALECT: Dialect = Dialect {
     envelope_bytes: 0,
     check,
     expands: false,
+    can_check_apart: |_, _| true,
     top_level: Some(TopLevel {
         names: || DOCUMENT.iter().map(|field| field.name).collect(),
         object_parts: &["enabled", "strategies", "variants", "constraints"],

@@ -13,7 +13,8 @@ use serde::de::{Deserializer, MapAccess, Visitor};
 use serde_json::value::RawValue;
 
 pub(crate) use table::Parsed;
-use table::{Container, children, string_bytes};
+pub use table::string_bytes;
+use table::{Container, children};
 
 /// A key that borrows from the document unless it has escapes.
 #[derive(Deserialize)]

@@ -10,3 +10,5 @@ pub(crate) mod gzip;
 pub(crate) mod object;
 pub mod patch;
 pub(crate) mod streamed;
+#[cfg(test)]
+pub(crate) mod testing;

@@ -67,7 +67,7 @@ pub(super) fn children(container: Node<'_>) -> impl Iterator<Item = Node<'_>> {
 }
 
 /// The length of the string that `json` begins with, including its quotes.
-pub(super) fn string_bytes(json: &[u8]) -> usize {
+pub fn string_bytes(json: &[u8]) -> usize {
     let mut at = 1;
     while let Some(byte) = json.get(at) {
         match byte {

@@ -269,32 +269,16 @@ async fn run_sized<T: Send + 'static>(
 }
 
 #[cfg(test)]
-pub(crate) mod tests {
+mod tests {
     #![allow(clippy::unwrap_used)]
     use futures::FutureExt as _;
 
     use super::*;
     use crate::protocols::flagd::render as flagd;
     use crate::protocols::statsig::render as statsig;
+    use crate::render::testing::served;
 
     const PROJECT: &str = r#"{"feature_gates":{},"dynamic_configs":{},"layer_configs":{},"condition_map":{},"experiment_to_layer":{}}"#;
-
-    pub(crate) fn served(format: Format, document: &str, time_ms: u64) -> Served {
-        let document = Document::seal(format, Bytes::copy_from_slice(document.as_bytes()));
-        let release = Release {
-            version: 1,
-            digest: document.digest,
-            format,
-            size_bytes: document.size_bytes,
-            author: String::new(),
-            message: String::new(),
-            time_ms,
-            rollback_of: None,
-            follows: None,
-            provenance: Default::default(),
-        };
-        Served::new(Arc::new(release), document)
-    }
 
     #[tokio::test]
     async fn rendering_is_computed_once_and_shared() {

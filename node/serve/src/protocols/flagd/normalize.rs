@@ -5,6 +5,7 @@
 //! - Evaluators replace their references. Providers do that by text replacement, which depends on the order
 //!   of evaluators, fails on non-ASCII text in Python, and expands `$&` in Node.
 
+use meridian_flags::json::string_bytes;
 use serde::Deserialize;
 use serde::de::{Error as _, IgnoredAny};
 use serde_json::value::RawValue;
@@ -87,9 +88,9 @@ fn inline(json: &str, evaluators: &Object<'_>, mut budget: usize) -> Option<Stri
         let (before, text) = text.split_at(text.find(['{', '"']).unwrap_or(text.len()));
         out.extend(before.split_ascii_whitespace());
         if text.starts_with('"') {
-            let string_bytes = string_bytes(text)?;
-            out.push_str(&text[..string_bytes]);
-            unread.push(&text[string_bytes..]);
+            let (string, rest) = text.split_at(string_bytes(text.as_bytes()));
+            out.push_str(string);
+            unread.push(rest);
         } else if let Some((Reference { name }, reference_bytes)) = first_reference(text)
             && let Some(evaluator) = evaluators.json(&name)
         {
@@ -101,15 +102,6 @@ fn inline(json: &str, evaluators: &Object<'_>, mut budget: usize) -> Option<Stri
         }
     }
     Some(out)
-}
-
-/// The length of the string with which the text begins.
-fn string_bytes(text: &str) -> Option<usize> {
-    let mut bytes = text.bytes().skip(1);
-    while bytes.find(|byte| matches!(byte, b'"' | b'\\'))? == b'\\' {
-        bytes.next();
-    }
-    Some(text.len() - bytes.len())
 }
 
 /// The reference with which the text begins, and its length.

@@ -257,7 +257,7 @@ mod tests {
     use meridian_model::Format;
 
     use super::*;
-    use crate::render::cache::tests::served;
+    use crate::render::testing::served;
 
     fn rendered(form: Form, query: &str, document: &Value) -> Bytes {
         Shape::new(form, &format!("/?{query}").parse().unwrap())

@@ -48,7 +48,7 @@ pub mod wire;
 use bodies::Bodies;
 pub use call::Calls;
 pub(crate) use call::{CallKind, Caller};
-pub use health::report_health;
+pub use health::{report_health, unready_reporter};
 pub use meridian_proto::reason;
 pub(crate) use message_limit::MessageLimit;
 pub(crate) use methods::{Handler, decode};

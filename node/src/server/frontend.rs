@@ -39,7 +39,6 @@ use meridian_serve::reviews::Reviews;
 use meridian_serve::tls::{self, ServerTls, Tls};
 use meridian_serve::{http, protocols};
 use tokio_util::sync::{CancellationToken, DropGuard};
-use tonic_health::server::HealthReporter;
 
 use super::adopted;
 use crate::http::{admin, openapi};
@@ -256,7 +255,7 @@ impl Frontend {
         let services = grpc::Services {
             state,
             access: access.clone(),
-            health: HealthReporter::new(),
+            health: grpc::unready_reporter(),
             foreign: protocols::grpc_services(),
             metrics: self.grpc_metrics.clone(),
             stopping: stopping.clone(),

@@ -5,9 +5,11 @@ use std::time::Duration;
 
 use axum::http::HeaderValue;
 use axum::response::Response;
+use futures::FutureExt as _;
 use meridian_proto::admin::admin_service_server;
 use meridian_proto::formats::{HISTORY_METADATA, MISSES_MEMBER_METADATA};
 use meridian_replication::Handle;
+use tokio::task::unconstrained;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
@@ -24,6 +26,15 @@ struct Serving {
     node: bool,
     configs: bool,
     operators: bool,
+}
+
+/// A new reporter of tonic says that the server is serving, and the listener may answer before the first update.
+pub fn unready_reporter() -> HealthReporter {
+    let reporter = HealthReporter::new();
+    unconstrained(reporter.set_service_status("", ServingStatus::NotServing))
+        .now_or_never()
+        .expect("nobody else has the reporter's lock yet");
+    reporter
 }
 
 /// Updates the health service until the listener stops.
@@ -92,6 +103,13 @@ mod tests {
     use tonic_health::server::HealthService;
 
     use super::*;
+
+    #[tokio::test]
+    async fn server_is_not_ready_before_the_first_update() {
+        let service = HealthService::from_health_reporter(unready_reporter());
+        let answer = service.check(tonic::Request::new(HealthCheckRequest::default())).await.unwrap();
+        assert_eq!(answer.get_ref().status(), Reported::NotServing);
+    }
 
     #[tokio::test]
     async fn health_reports_every_service() {

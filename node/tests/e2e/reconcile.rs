@@ -123,45 +123,32 @@ fn edge_gives_back_the_lost_stops_and_nothing_else() {
 fn has_stop((agent, key): &(Node, String), environment: &str) -> bool {
     get(agent, &format!("/v1/projects/pay/environments/{environment}/config"), key)
         .1
-        .contains(r#""defaultVariant":"off""#)
+        .contains(r#""targeting":{"if":[true,"off"]}"#)
 }
 
 #[test]
-fn agents_offer_the_lost_stops_and_only_a_whole_earlier_copy_counts() {
+fn agent_offers_the_lost_stops_and_a_later_copy_does_not_count() {
     let mut site = Site::new();
-    let in_set = flags(&["cart"], 10).replacen('{', r#"{"metadata":{"flagSetId":"web"},"#, 1);
-    site.run("env create pay/part").ok();
-    site.publish("pay/part", &in_set).ok();
     let nodes = site.cluster.endpoints();
     let live = site.agent(0, &nodes, &["pay/live"]);
-    let _unchanged = site.agent(1, &nodes, &["pay/web"]);
-    let part = site.agent(2, &nodes, &["pay/part", "--target", "web"]);
     let late_key = key(&site.cluster, &["shop/live"]);
     site.run("backup DIR/backup").ok();
     site.run("flag stop pay/live cart").ok();
-    site.run("flag stop pay/part cart").ok();
-    until("the agents have the stops", || has_stop(&live, "live") && has_stop(&part, "part"));
+    until("the agent has the stop", || has_stop(&live, "live"));
     site.restore();
     // It has only the restored version, which says nothing about a loss.
-    let mut late = site.cluster.agent(3, &nodes, &late_key);
+    let mut late = site.cluster.agent(1, &nodes, &late_key);
     late.start_ready();
     wait_fresh(&late, 200);
 
     site.awaits_offers(&[
         "pay/live, compared with version 2 of the agent at 127.0.0.1 with key",
         "stop flag/cart",
-        "pay/web, compared with version 1",
-        "that key reads only some of the flags",
     ]);
     let unconfirmed = site.run("reconcile pay/live");
     assert!(unconfirmed.code == 1 && unconfirmed.stderr.contains("--yes"), "{unconfirmed:#?}");
     let said = site.run("reconcile --yes");
-    for part in [
-        "pay/live is unlocked",
-        "pay/web is unlocked",
-        "pay/part is not reconciled",
-        "shop/live is not reconciled: no edge or agent has offered",
-    ] {
+    for part in ["pay/live is unlocked", "shop/live is not reconciled: no edge or agent has offered"] {
         assert!(said.code == 1 && said.stdout.contains(part), "{part}: {said:#?}");
     }
     site.publish("pay/live", &flags(&["cart", "promo"], 10)).ok();
@@ -172,12 +159,33 @@ fn agents_offer_the_lost_stops_and_only_a_whole_earlier_copy_counts() {
 }
 
 #[test]
+fn offer_of_an_unchanged_document_unlocks_and_that_of_a_part_does_not() {
+    let mut site = Site::new();
+    let in_set = flags(&["cart"], 10).replacen('{', r#"{"metadata":{"flagSetId":"web"},"#, 1);
+    site.run("env create pay/part").ok();
+    site.publish("pay/part", &in_set).ok();
+    let nodes = site.cluster.endpoints();
+    let _unchanged = site.agent(0, &nodes, &["pay/web"]);
+    let part = site.agent(1, &nodes, &["pay/part", "--target", "web"]);
+    site.run("backup DIR/backup").ok();
+    site.run("flag stop pay/part cart").ok();
+    until("the agent has the stop", || has_stop(&part, "part"));
+    site.restore();
+
+    site.awaits_offers(&["pay/web, compared with version 1", "that key reads only some of the flags"]);
+    let said = site.run("reconcile --yes");
+    for part in ["pay/web is unlocked", "pay/part is not reconciled"] {
+        assert!(said.code == 1 && said.stdout.contains(part), "{part}: {said:#?}");
+    }
+}
+
+#[test]
 fn edge_that_has_lost_its_copy_passes_on_the_offer_of_its_agent() {
     let mut site = Site::new();
     let token = site.run("operator create edges --role edge").ok();
     let mut edge = site.cluster.edge(0, &site.cluster.endpoints(), token.trim());
     edge.start_ready();
-    let agent = site.agent(0, &format!("http://{}", edge.listen.grpc), &["pay/live"]);
+    let agent = site.agent(1, &format!("http://{}", edge.listen.grpc), &["pay/live"]);
     site.run("backup DIR/backup").ok();
     site.run("flag stop pay/live cart").ok();
     until("the agent has the stop", || has_stop(&agent, "live"));

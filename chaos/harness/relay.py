@@ -7,12 +7,13 @@ from functools import cache
 
 
 class Relay:
-    def __init__(self, server: str, host: str = "127.0.0.1", port: int = 0) -> None:
+    def __init__(self, server: str, port: int = 0) -> None:
         self.server = server
         self.sent_bytes = 0
         self.received_bytes = 0
-        self.listener = asyncio.run_coroutine_threadsafe(asyncio.start_server(self.connect, host, port), shared_loop()).result()
-        self.address = f"{host}:{self.listener.sockets[0].getsockname()[1]}"
+        listening = asyncio.start_server(self.connect, "127.0.0.1", port)
+        self.listener = asyncio.run_coroutine_threadsafe(listening, shared_loop()).result()
+        self.address = f"127.0.0.1:{self.listener.sockets[0].getsockname()[1]}"
 
     def close(self) -> None:
         self.listener.get_loop().call_soon_threadsafe(self.listener.close)

@@ -267,9 +267,9 @@ pub enum Command {
     /// Unlock environments after a restore or a recovery, and repeat the kill switches that were lost
     ///
     /// Edges and agents keep their last version through a restore, and offer it when they reconnect. The command compares
-    /// the newest offer with the restored version, and
-    /// stops each flag that is off or stopped there, but on in the restored version or missing from it. It lists all other
-    /// differences for you to repeat, and asks before it publishes. Exits with 1 if an environment stays locked.
+    /// the newest offer with the restored version, and stops each flag that is off or stopped there, but on in the restored
+    /// version or missing from it. It lists all other differences for you to repeat, and asks before it publishes. Exits with 1
+    /// if an environment stays locked.
     #[command(after_help = examples!(
         "meridian reconcile",
         "meridian reconcile shop/production --from lost.json",

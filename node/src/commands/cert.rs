@@ -50,9 +50,9 @@ pub enum Command {
 
     /// Renew all certificates in a cluster's directory, with the names and lifetimes that they have
     ///
-    /// Covers nodes, edges and clients, and keeps the authority. It skips the nodes that the running cluster has removed.
-    /// Those of nodes also get the names in
-    /// DIR/public-names.txt. Running nodes load the new files within seconds, without a restart.
+    /// Covers nodes, edges and clients, and keeps the authority. Those of nodes also get the names in
+    /// DIR/public-names.txt. Nodes that the running cluster has removed are skipped. Running nodes load the new files within
+    /// seconds, without a restart.
     ///
     /// With --dir, --cluster-id and --node it renews only these nodes and the client certificate, with exactly the
     /// given names, and warns of each name that it drops.

@@ -4,6 +4,7 @@
 #   modules     the addresses under which they are stored
 #   namesakes   other modules that have finished an apply with this cluster_id
 #   replaced    the resources of the declared machines, if they hold back a former machine that no record names
+#   strangers   the other instances of those resources that no module's record names
 
 def stored($name): .[] | select(.name == $name).instances[].attributes;
 def has_finished: [stored("secrets")] != [];
@@ -18,19 +19,26 @@ def records:
     | .input.value + {is_finished: (.id | IN($finished[])), public_names: .triggers_replace.value.public_names};
 
 def is_one_of($machine_ids): any(.attributes[]? | scalars | tostring; IN($machine_ids[]));
+def address: [.module // empty, .type, .name] | join(".");
 
 [.[].resources[]?] as $resources
 | ($resources | map(select(.type == "terraform_data")) | group_by(.module)) as $all
 # A remote state may lack both ids until the first apply ends.
 | ($all | map(select(is_own)) | if . != [] then . else $all | map(select(has_our_name and (has_finished | not))) end) as $own
 | ($own | map(records)) as $records
+| ($ENV.MACHINE_IDS | fromjson) as $declared
+| ($declared + [$all[] | stored("intent").input.value | objects | .machine_ids[]?]) as $known
 | {
     is_empty: ($resources == []),
     records: $records,
     modules: ($own | map(.[0].module)),
     namesakes: ($all - $own | map(select(has_our_name and has_finished)[0].module)),
     replaced: [$resources[]
-        | select(any(.instances[]; is_one_of($ENV.MACHINE_IDS | fromjson)))
+        | select(any(.instances[]; is_one_of($declared)))
         | select(any(.instances[]; .deposed and (is_one_of([$records[].machine_ids[]?]) | not)))
-        | [.module // empty, .type, .name] | join(".")]
+        | address],
+    # Only the id counts here, because a volume or a DNS record may name a declared machine, and have siblings for other servers.
+    strangers: [$resources[]
+        | select(any(.instances[].attributes.id; IN($declared[])))
+        | "\(address)[\(.instances[] | select((.deposed or is_one_of($known)) | not).index_key | tojson)]"]
 }

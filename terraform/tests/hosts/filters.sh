@@ -35,6 +35,7 @@ state() {
     jq --null-input 'def stored($in; $name; instances): {module: $in, type: "terraform_data", $name, instances: [{attributes: instances}]};
         def intent($id; $machine): {$id, input: {value: {cluster_id: "acme", machine_ids: [$machine]}}};
         def servers($current; $deposed): {type: "server", name: "node", instances: [{attributes: {id: $current}}, {attributes: {id: $deposed}, deposed: "1"}]};
+        def keyed($ids): {type: "server", name: "node", instances: [$ids[] | {index_key: ., attributes: {id: .}}]};
         '"{resources: [$2]}" |
         INTENT_ID=now FOUNDING_ID=first MACHINE_IDS='["new"]' jq --slurp --arg cluster_id acme --from-file records.jq | jq --compact-output ".$1"
 }
@@ -45,6 +46,10 @@ expect "an unknown machine is replaced" '"server.node"' "$(state replaced "$own,
 expect "the machine of a failed first apply is replaced" "$passes" \
     "$(state replaced 'stored("module.new"; "intent"; intent("now"; "new"), intent("before"; "old")), servers("new"; "old")')"
 expect "another resource is replaced" "$passes" "$(state replaced "$own, servers(\"web\"; \"old\")")"
+expect "the machines have got other keys" 'server.node\[\\"old\\"\]' "$(state strangers "$own, keyed([\"new\", \"old\"])")"
+expect "the resource has only declared machines" "$passes" "$(state strangers "$own, keyed([\"new\"])")"
+expect "it also has those of a second cluster" "$passes" "$(state strangers "$own, $renamed, keyed([\"new\", \"old\"])")"
+expect "another resource has several instances" "$passes" "$(state strangers "$own, keyed([\"web\", \"old\"])")"
 expect "a renamed block" '^\["module.old"\]$' "$(state namesakes "$own, $renamed")"
 expect "a renamed block in a remote state that lags" '^\["module.old"\]$' "$(state namesakes "$renamed")"
 expect "the module itself" "$passes" "$(state namesakes "$own, stored(\"module.new\"; \"secrets\"; {})")"

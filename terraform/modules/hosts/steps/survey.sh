@@ -133,19 +133,30 @@ check_founding() {
         fail "The cluster $cluster_id was founded, and none of these machines answers with its data: ${declared[*]} ${tried[*]}." \
             "$how_to_find. If all disks are lost, follow \"Lost disks\" in docs/operations/hosts.md"
     [ ! -e endpoints ] || fail "$DIRECTORY belongs to the cluster at $(<endpoints). $how_to_find. For a new cluster, name another directory"
-    [ "$state" = read ] || { echo "\`state pull\` does not give the state, so only these machines count: ${declared[*]} ${tried[*]}" && return; }
-    # Terraform forgets a renamed block during this apply. From then on, only its replaced machines point to its cluster.
-    [ "$(recorded '.namesakes | length')" = 0 ] ||
-        fail "$(recorded '.namesakes[0]') has the cluster $cluster_id. $how_to_find. A second cluster needs a cluster_id of its own"
-    [ "$(recorded '.replaced | length')" = 0 ] ||
-        fail "Terraform replaces machines that this module does not know, so they may have a cluster. $how_to_find." \
-            "If they have none, let Terraform destroy them: terraform apply $(recorded '.replaced | map("-target=\(.)" | @sh) | join(" ")')"
+    [ "$state" = read ] ||
+        fail "The state may name an earlier cluster, and the module cannot read it. Apply again when \`terraform state pull\` works" \
+            "in $root_module. In place of the option -state, give the backend \"local\" a path"
+    refuse_renamed_block "$how_to_find"
     # A cluster forms only with all its founders, so one of them without data shows that an earlier attempt has failed.
     for address in "${former[@]}" "${named[@]}"; do
         [ ! -d ".run/at/$address" ] || return 0
         is_doubtful=true
     done
     ! $is_doubtful || fail "An earlier apply may have founded a cluster on ${tried[*]}. $how_to_find. If it has not, run: $(how_to_forget)"
+}
+
+# Terraform forgets a renamed block during this apply. From then on, only its former machines point to its cluster.
+refuse_renamed_block() {
+    local how_to_find=$1
+    [ "$(recorded '.namesakes | length')" = 0 ] ||
+        fail "$(recorded '.namesakes[0]') has the cluster $cluster_id. $how_to_find. A second cluster needs a cluster_id of its own"
+    [ "$(recorded '.replaced | length')" = 0 ] ||
+        fail "Terraform replaces machines that this module does not know, so they may have a cluster. $how_to_find." \
+            "If they have none, let Terraform destroy them: terraform apply $(recorded '.replaced | map("-target=\(.)" | @sh) | join(" ")')"
+    # The state does not say whether Terraform is about to destroy an instance, so the module has to look at such machines.
+    [[ $(recorded '.strangers | length') = 0 || ${#named[@]} != 0 ]] ||
+        fail "This module does not know $(recorded '.strangers | join(", ")'), which may have a cluster. For one apply, let SSH reach" \
+            "these machines, keep their keys in known_hosts, and name them in former_addresses. The module changes none that has no node"
 }
 
 # The command after which the state knows no earlier machines.

@@ -228,8 +228,8 @@ class Life:
         self.apply_after_refusal()
 
     def rename_module(self) -> None:
-        """Without a `moved` block and with new machines, so that only the replaced machines point to the cluster."""
-        self.change(self.good, "image")
+        """Without a `moved` block and with new machines, so that only the former machines point to the cluster."""
+        self.change(self.good, self.random.choice(["image", "names"]))
         self.world.rename_module("cluster", "renamed")
         # The second apply has a state without the former block.
         for _ in range(2):

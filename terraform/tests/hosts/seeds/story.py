@@ -114,8 +114,8 @@ BUGS = {
     ),
     "a-renamed-module-founds-a-cluster": Bug(
         "steps/survey.sh",
-        '[ "$state" = read ] || { echo',
-        "{ echo",
+        "refuse_renamed_block() {",
+        "refuse_renamed_block() { return 0",
         lambda story, step: is_plain_slip("renamed module", "certificate")(story, step) and not story.is_rack,
         "destroyed a member",
     ),

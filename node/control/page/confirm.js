@@ -1,7 +1,6 @@
 // The dialog in which a person confirms one step, such as an approval, an abort or a revocation.
 
-import { write } from "./dom.js";
-import { button, h } from "./html.js";
+import { button, h, write } from "./html.js";
 
 /** @import {Child} from "./html.js" */
 /** @import {Refusal} from "./types.js" */

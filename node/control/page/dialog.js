@@ -1,7 +1,6 @@
 // Dialogs and messages. Each dialog names its environment, and says when the node's answers are old.
 
-import { announce, find, write } from "./dom.js";
-import { h, iconButton, redraw } from "./html.js";
+import { announce, find, h, iconButton, redraw, write } from "./html.js";
 
 /** @import {Child} from "./html.js" */
 /** @import {Page} from "./types.js" */

@@ -1,76 +1,9 @@
-// DOM helpers. Data always becomes text here, never markup.
+// The tables of the cluster's page.
 // @ts-nocheck
 
-import { escaped } from "./words.js";
+import { each, h as make, mark, write, writeWithCode } from "./html.js";
 
-const SVG = "http://www.w3.org/2000/svg";
-
-/** @type {(id: string) => any} */
-export const find = (id) => document.getElementById(id);
-
-/** An element with these attributes and children; texts are children too. */
-export function make(name, attributes = {}, ...children) {
-  return dress(document.createElement(name), attributes, children);
-}
-
-/** The same for SVG. */
-export function draw(name, attributes = {}, ...children) {
-  return dress(document.createElementNS(SVG, name), attributes, children);
-}
-
-const visible = (text) => text.replace(/[^\n\t]+/g, escaped);
-
-function dress(element, attributes, children) {
-  for (const [name, value] of Object.entries(attributes)) element.setAttribute(name, value);
-  element.append(...children.map((child) => (typeof child === "string" ? visible(child) : child)));
-  return element;
-}
-
-/** Leaves unchanged content alone, so that a selection or a screen reader's position survives. */
-export function write(element, text) {
-  const shown = visible(text);
-  if (element.textContent !== shown) element.textContent = shown;
-}
-
-/** Tells screen readers a result. A dialog has its own live region, because it makes the page behind it inert. */
-export function announce(text) {
-  write(document.querySelector("dialog[open] > [role=status]") ?? find("said"), text);
-}
-
-/** A message of the node, in which backticks enclose commands. */
-export const withCode = (text) => text.split(/`([^`]*)`/).map((part, index) => (index % 2 ? make("code", {}, part) : visible(part)));
-
-/** Writes such a message, unless it is there already. */
-export function writeWithCode(element, text) {
-  const parts = make("span", {}, ...withCode(text));
-  if (element.textContent !== parts.textContent) element.replaceChildren(...parts.childNodes);
-}
-
-export function mark(element, name, value) {
-  if (value) element.dataset[name] = value;
-  else delete element.dataset[name];
-}
-
-const kept = new WeakMap();
-
-/** Reconciles the children of `parent` with `items`, and reuses elements by key. */
-export function each(parent, items, keyOf, create, update) {
-  const before = kept.get(parent) ?? new Map();
-  const now = new Map();
-  items.forEach((item, index) => {
-    const key = keyOf(item, index);
-    const child = before.get(key) ?? create(item);
-    now.set(key, child);
-    update(child, item);
-  });
-  for (const [key, child] of before) if (!now.has(key)) child.remove();
-  let place = parent.firstElementChild;
-  for (const child of now.values()) {
-    if (child === place) place = place.nextElementSibling;
-    else parent.insertBefore(child, place);
-  }
-  kept.set(parent, now);
-}
+export { announce, draw, each, find, h as make, mark, withCode, write, writeWithCode } from "./html.js";
 
 /**
  * Fills a table with a row for each item. A column has a `label`, and `of(item)`, which returns a text or

@@ -1,8 +1,7 @@
 // The bar at the top: the project, the five places, and the person.
 
 import { isSignedIn, withQuery } from "./api.js";
-import { find, write } from "./dom.js";
-import { redraw, select } from "./html.js";
+import { find, redraw, select, write } from "./html.js";
 import { count } from "./words.js";
 
 /** @import {Visit} from "./types.js" */

@@ -1,52 +1,160 @@
-// The small parts of which the views are made. A text always stays text.
+// The small parts of which the views are made, and the only ways to update them. A text always stays text.
 
-import { announce, draw, make } from "./dom.js";
 import { date, escaped, sentence } from "./words.js";
 
 /** @typedef {Node | string | false | null | undefined} Child */
 /** @typedef {Record<string, string | boolean | null | undefined | ((event: any) => void)>} Properties */
 
-/**
- * An element. A function is a listener, such as `onclick`. Attributes and children that are false are left out.
- * @template {keyof HTMLElementTagNameMap} Tag
- * @param {Tag} tag
- * @param {Properties} [properties]
- * @param {...(Child | Child[])} children
- * @returns {HTMLElementTagNameMap[Tag]}
- */
-export function h(tag, properties = {}, ...children) {
-  const element = make(tag, {}, ...children.flat().filter(Boolean));
+const CONTROLS = "a, button, input, select, summary, textarea, [tabindex]";
+
+/** @type {(text: string) => string} */
+const visible = (text) => text.replace(/[^\n\t]+/g, escaped);
+
+/** @type {(children: (Child | Child[])[]) => (Node | string)[]} */
+const nodesOf = (children) => children.flat().flatMap((child) => (child ? [typeof child === "string" ? visible(child) : child] : []));
+
+/** @type {<Made extends Element>(element: Made, properties: Properties, children: (Child | Child[])[]) => Made} */
+function dress(element, properties, children) {
+  element.append(...nodesOf(children));
   for (const [name, value] of Object.entries(properties)) {
     if (typeof value === "function") element.addEventListener(name.slice("on".length), value);
-    else if (name === "value") element.value = value ?? "";
-    else if (name === "aria-label" && value) element.ariaLabel = escaped(value);
+    else if (name === "value") Object.assign(element, { value: value ?? "" });
+    else if (name === "aria-label" && value) element.ariaLabel = escaped(String(value));
     else if (typeof value === "string" || value) element.setAttribute(name, value === true ? "" : value);
   }
   return element;
 }
 
+/**
+ * An element. A function is a listener, such as `onclick`. Attributes and children that are false are left out.
+ * @type {<Tag extends keyof HTMLElementTagNameMap>(tag: Tag, properties?: Properties, ...children: (Child | Child[])[]) => HTMLElementTagNameMap[Tag]}
+ */
+export const h = (tag, properties = {}, ...children) => dress(document.createElement(tag), properties, children);
+
+/** The same for SVG.
+ * @type {(tag: string, properties?: Properties, ...children: (Child | Child[])[]) => SVGElement} */
+export const draw = (tag, properties = {}, ...children) =>
+  dress(document.createElementNS("http://www.w3.org/2000/svg", tag), properties, children);
+
+/** @type {(id: string) => any} */
+export const find = (id) => document.getElementById(id);
+
 /** @type {(place: ParentNode, key: string) => HTMLElement | null} */
 export const byKey = (place, key) => place.querySelector(`[data-key="${CSS.escape(key)}"]`);
 
 /**
- * @param {Element | null} element
+ * @param {Element | null | undefined} element
  * @returns {element is HTMLInputElement | HTMLTextAreaElement}
  */
-export const isTextField = (element) => element !== null && "selectionStart" in element && element.selectionStart !== null;
+export const isTextField = (element) => Boolean(element && "selectionStart" in element && element.selectionStart !== null);
+
+/** Leaves unchanged content alone, so that a selection or a screen reader's position survives.
+ * @type {(element: Node | null, text: string) => void} */
+export function write(element, text) {
+  const shown = visible(text);
+  if (element && element.textContent !== shown) element.textContent = shown;
+}
+
+/** A message of the node, in which backticks enclose commands.
+ * @type {(text: string) => (HTMLElement | string)[]} */
+export const withCode = (text) => text.split(/`([^`]*)`/).map((part, index) => (index % 2 ? h("code", {}, part) : visible(part)));
+
+/** Writes such a message, unless it is there already.
+ * @type {(element: Element, text: string) => void} */
+export function writeWithCode(element, text) {
+  const parts = h("span", {}, withCode(text));
+  if (element.textContent !== parts.textContent) element.replaceChildren(...parts.childNodes);
+}
+
+/** Sets a `data-` attribute, or removes it if the value is empty.
+ * @type {(element: HTMLElement | SVGElement, name: string, value?: string | false | null) => void} */
+export function mark(element, name, value) {
+  if (value) element.dataset[name] = value;
+  else delete element.dataset[name];
+}
+
+/** Tells screen readers a result. A dialog has its own live region, because it makes the page behind it inert.
+ * @type {(text: string) => void} */
+export const announce = (text) => write(document.querySelector("dialog[open] > [role=status]") ?? find("said"), text);
+
+/** Replaces the children, without disturbing the person: see `undisturbed`.
+ * @type {(place: Element, ...children: (Child | Child[])[]) => void} */
+export const redraw = (place, ...children) => undisturbed(place, () => place.replaceChildren(...nodesOf(children)));
+
+/** @type {WeakMap<Element, Map<unknown, any>>} */
+const childrenByKey = new WeakMap();
 
 /**
- * Replaces the children, and gives the focus and the selection back to the control with the same `data-key`.
+ * Gives `place` a child for each item. Unlike `redraw`, it keeps the element of a key that it has shown before.
+ * @template Item
+ * @template {Element} Made
  * @param {Element} place
- * @param {...(Child | Child[])} children
+ * @param {Item[]} items
+ * @param {(item: Item, index: number) => unknown} keyOf
+ * @param {(item: Item) => Made} create
+ * @param {(child: Made, item: Item) => void} [update]
  */
-export function redraw(place, ...children) {
+export function each(place, items, keyOf, create, update) {
+  const before = childrenByKey.get(place) ?? new Map();
+  const now = new Map();
+  items.forEach((item, index) => {
+    const key = keyOf(item, index);
+    now.set(key, before.get(key) ?? create(item));
+    update?.(now.get(key), item);
+  });
+  childrenByKey.set(place, now);
+  undisturbed(place, () => {
+    for (const [key, child] of before) if (!now.has(key)) child.remove();
+    let next = place.firstElementChild;
+    for (const child of now.values()) {
+      if (next && child === next) next = next.nextElementSibling;
+      else place.insertBefore(child, next);
+    }
+  });
+}
+
+/** The fields in which the person has typed.
+ * @type {WeakSet<EventTarget>} */
+const typedIn = new WeakSet();
+globalThis.document?.addEventListener("input", ({ target }) => target && typedIn.add(target), { capture: true });
+
+/** @type {(control: Element) => string} */
+const labelOf = (control) => control.ariaLabel ?? (control.closest("label") ?? control).textContent;
+
+/**
+ * Changes the content of `place`, and hands the focus, the typed text and the caret on to the successor of the focused control.
+ * That has the same `data-key`, or else the same label. Without one the focus stays at `place`, where the keyboard can continue.
+ * @type {(place: Element, change: () => void) => void}
+ */
+function undisturbed(place, change) {
   const focused = document.activeElement;
-  const key = place.contains(focused) && focused?.getAttribute("data-key");
-  place.replaceChildren(...h("div", {}, ...children).childNodes);
-  const successor = key ? byKey(place, key) : null;
+  if (!(focused instanceof HTMLElement) || focused === place || !place.contains(focused)) return change();
+  const [key, label] = [focused.dataset.key, labelOf(focused)];
+  const alike = () =>
+    /** @type {HTMLElement[]} */ ([...place.querySelectorAll(CONTROLS)]).filter((it) =>
+      key ? it.dataset.key === key : it.tagName === focused.tagName && labelOf(it) === label,
+    );
+  const position = alike().indexOf(focused);
+  change();
+  if (document.activeElement === focused) return;
+  const successor = focused.isConnected ? focused : (alike()[position] ?? alike()[0]);
+  if (isTextField(focused) && isTextField(successor)) {
+    if (typedIn.has(focused)) typedIn.add(Object.assign(successor, { value: focused.value }));
+    successor.setSelectionRange(focused.selectionStart, focused.selectionEnd, focused.selectionDirection ?? undefined);
+  }
   successor?.focus({ preventScroll: true });
-  if (isTextField(focused) && isTextField(successor) && successor.value === focused.value)
-    successor.setSelectionRange(focused.selectionStart, focused.selectionEnd);
+  if (document.activeElement !== successor) focusAround(place);
+}
+
+/** Focuses `place`, or the nearest element around it that can be seen.
+ * @param {Element} place */
+function focusAround(place) {
+  if (!(place instanceof HTMLElement) || !place.checkVisibility()) return void (place.parentElement && focusAround(place.parentElement));
+  if (!place.matches(CONTROLS)) {
+    place.tabIndex = -1;
+    place.addEventListener("blur", () => place.removeAttribute("tabindex"), { once: true });
+  }
+  place.focus({ preventScroll: true });
 }
 
 const ICONS = {
@@ -136,13 +244,21 @@ const when = new Intl.DateTimeFormat("en-GB", {
  * @type {(time_ms: number) => string} */
 export const moment = (time_ms) => when.format(time_ms);
 
-/** How long ago something was, with the exact time as its title.
- * @type {(time_ms: number) => HTMLElement} */
-export function since(time_ms) {
+/** @param {number} time_ms */
+function age(time_ms) {
   const minutes = Math.floor((Date.now() - time_ms) / 60_000);
   const hours = Math.floor(minutes / 60);
   const length = minutes < 60 ? `${minutes} min` : hours < 48 ? `${hours} h` : `${Math.floor(hours / 24)} days`;
-  return h("time", { datetime: new Date(time_ms).toISOString(), title: date(time_ms) }, minutes < 1 ? "just now" : `${length} ago`);
+  return minutes < 1 ? "just now" : `${length} ago`;
+}
+
+/** How long ago something was, with the exact time as its title. `refreshAges` keeps it current.
+ * @type {(time_ms: number) => HTMLElement} */
+export const since = (time_ms) =>
+  h("time", { datetime: new Date(time_ms).toISOString(), title: date(time_ms), "data-age": true }, age(time_ms));
+
+export function refreshAges() {
+  for (const time of document.querySelectorAll("time")) if ("age" in time.dataset) write(time, age(Date.parse(time.dateTime)));
 }
 
 /**

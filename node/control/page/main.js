@@ -6,10 +6,9 @@ import { isSignedIn, signOut, withQuery } from "./api.js";
 import { clusterPlace } from "./cluster-view.js";
 import "./colours.js";
 import { settler } from "./commit.js";
-import { find } from "./dom.js";
 import { flagsPlace } from "./flags/place.js";
 import { clearHeader, showHeader } from "./header.js";
-import { byKey, failure, h, isTextField, redraw } from "./html.js";
+import { byKey, failure, find, h, isTextField, redraw, refreshAges } from "./html.js";
 import { pendingPlace } from "./pending/place.js";
 import { ProjectWatch } from "./project-watch.js";
 import { Session } from "./session.js";
@@ -29,6 +28,9 @@ const RETRY_AFTER_MS = 2_000;
 
 /** New environments and changed rights appear after this time. */
 const SESSION_INTERVAL_MS = 10_000;
+
+/** Ages are in whole minutes. */
+const AGES_INTERVAL_MS = 10_000;
 
 const session = new Session();
 const settleDoubts = settler(session);
@@ -51,6 +53,8 @@ function leave() {
 /** @param {HTMLElement} view */
 function replaceView(view) {
   for (const id of ["environment", "rollout", "draft"]) find(id).hidden = true;
+  // What the person has typed belongs to the last view, although another flag has fields with the same keys.
+  if (isTextField(document.activeElement)) document.activeElement.blur();
   redraw(find("view"), view);
 }
 
@@ -124,8 +128,8 @@ async function go(address) {
   const isSame = new URL(address, location.href).href === location.href;
   history[isSame ? "replaceState" : "pushState"](null, "", address);
   await show();
-  // The person has begun to type while the node answered, or the view has opened a dialog.
-  if (isTextField(document.activeElement) || document.querySelector("dialog[open]")) return;
+  // The view has opened a dialog.
+  if (document.querySelector("dialog[open]")) return;
   const kept = key && byKey(document, key);
   if (!kept) scrollTo(0, 0);
   (kept || find("main")).focus({ preventScroll: true });
@@ -185,4 +189,5 @@ addEventListener("pageshow", ({ persisted }) => persisted && location.reload());
 const isActive = () => !isSignedOut && !document.hidden;
 setInterval(() => isActive() && session.load().catch(() => {}), SESSION_INTERVAL_MS);
 setInterval(() => isActive() && session.principal !== null && settleDoubts(), RETRY_AFTER_MS);
+setInterval(refreshAges, AGES_INTERVAL_MS);
 show();

@@ -1,8 +1,7 @@
 // Shows a page of the manual that the node embeds. It needs no token and no quorum.
 
 import "./colours.js";
-import { find } from "./dom.js";
-import { failure, h } from "./html.js";
+import { failure, find, h } from "./html.js";
 import { render } from "./markdown.js";
 
 const name = new URLSearchParams(location.search).get("page") || "troubleshooting.md";

@@ -1,8 +1,7 @@
 // The form with which a person signs in, at an issuer or with an operator token.
 
 import { ask } from "./api.js";
-import { write } from "./dom.js";
-import { button, h, redraw } from "./html.js";
+import { button, h, redraw, write } from "./html.js";
 import { forgetToken, keepToken } from "./storage.js";
 import { sentence } from "./words.js";
 

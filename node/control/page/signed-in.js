@@ -1,7 +1,7 @@
 // The page to which an issuer sends the browser back. It hands the code to the node, and returns to where the person was.
 
 import { ask } from "./api.js";
-import { find, write } from "./dom.js";
+import { find, write } from "./html.js";
 import { sentence } from "./words.js";
 
 const { code, state, iss, error, error_description } = Object.fromEntries(new URLSearchParams(location.search));

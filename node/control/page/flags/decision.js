@@ -1,7 +1,6 @@
 // The form at the end of a review: the pace, the schedule, the reason, and the button that sends the changes.
 
-import { write } from "../dom.js";
-import { checkbox, h } from "../html.js";
+import { checkbox, h, write } from "../html.js";
 import { isStop } from "./changes.js";
 
 /** @import {Outcome} from "../types.js" */

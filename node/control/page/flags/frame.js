@@ -1,7 +1,6 @@
 // What surrounds each view of flags: the environment's bar, the state of its newest version, and the unpublished changes.
 
-import { announce, find, mark, write } from "../dom.js";
-import { button, h, redraw, select, since } from "../html.js";
+import { announce, button, find, h, mark, redraw, select, since, write } from "../html.js";
 import { hasTarget } from "../rollout-state.js";
 import { count, list, person, several } from "../words.js";
 import { openReview } from "./review.js";

@@ -1,12 +1,11 @@
 // The list of an environment's objects, with the search. The filters are in the address.
 
-import { announce, each, write } from "../dom.js";
 import { underWay } from "../rollout-state.js";
 import { count, list, person, several } from "../words.js";
 import { action, stopOf } from "./changes.js";
 import { compareAddress } from "./compare.js";
 import { openCreate } from "./create.js";
-import { audience, button, failure, h, icon, oneAtATime, redraw, select, since, spaced, tag } from "../html.js";
+import { announce, audience, button, each, failure, h, icon, oneAtATime, redraw, select, since, spaced, tag, write } from "../html.js";
 import { isPlainFlag, tabsOf } from "./kinds.js";
 import { underWayNote } from "./rollout.js";
 import { ownerNotice } from "./owner.js";
@@ -102,9 +101,9 @@ export async function listView(page) {
     each(
       body,
       [...unlisted, ...rows],
-      (/** @type {Row} */ { id }) => id,
+      ({ id }) => id,
       create,
-      (/** @type {HTMLElement} */ line, /** @type {Row | Change} */ row) => {
+      (line, row) => {
         const change = environment.draft.get(row.id);
         const hasKind = "kind" in row && !isPlainFlag(row.kind) && Boolean(filters.search);
         const state = JSON.stringify([

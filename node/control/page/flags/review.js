@@ -2,9 +2,8 @@
 
 import { commit } from "../commit.js";
 import { openDialog, toast } from "../dialog.js";
-import { announce } from "../dom.js";
-import { button, h, redraw, tag } from "../html.js";
-import { entryCard } from "../pending/entry.js";
+import { announce, button, h, redraw, tag } from "../html.js";
+import { followedEntry } from "../pending/entry.js";
 import { askReason } from "../rollout-steps.js";
 import { list, sentence, several } from "../words.js";
 import { action, isNumbered, isStop, readings, requestBody } from "./changes.js";
@@ -313,9 +312,8 @@ class Review {
   /** @param {Queued} queued */
   showQueued(queued) {
     this.decision.offerNow();
-    const { project, environment } = this.page;
-    const entry = project.pendingIn(environment.name)?.queue.find(({ number }) => number === queued.number) ?? queued;
-    const waiting = entryCard({ project, environment, onDone: () => this.check() }, entry);
+    const { project, environment, signal } = this.page;
+    const waiting = followedEntry({ project, environment, onDone: () => this.check() }, signal, ({ number }) => number === queued.number);
     this.show([refusal("Your change conflicts with one in the queue. Remove that one, or wait for it."), waiting]);
   }
 

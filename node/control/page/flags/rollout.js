@@ -1,10 +1,9 @@
 // The running rollout beside the flags: where it is, why it waits, and the abort that stands for an undo.
 
-import { find, mark, write, writeWithCode } from "../dom.js";
 import { summary, underWay } from "../rollout-state.js";
 import { showSteps } from "../rollout-steps.js";
 import { count, list, sentence } from "../words.js";
-import { h, nameOf } from "../html.js";
+import { find, h, mark, nameOf, write, writeWithCode } from "../html.js";
 
 /** @import {Page, Rollout} from "../types.js" */
 

@@ -1,10 +1,9 @@
 // The form for the rules of a flag or a segment. Each key goes into the draft, and the node answers with its sentences.
 
-import { write } from "../dom.js";
 import { action, shareOf, UNNUMBERED } from "./changes.js";
 import { blankCondition, conditionLine, customPart } from "./condition.js";
 import { detailsPanel, variantOptions } from "./details.js";
-import { button, byKey, failure, h, icon, iconButton, redraw, select, showProblems } from "../html.js";
+import { button, byKey, failure, h, icon, iconButton, redraw, select, showProblems, write } from "../html.js";
 import { variantsLine } from "./variants.js";
 
 /** @import {Subject} from "./subject.js" */

@@ -1,11 +1,10 @@
 // "Try a user": what one user gets and by which rule, as published and with the person's changes. The node evaluates.
 
 import { ask } from "../api.js";
-import { each } from "../dom.js";
 import { sentence } from "../words.js";
 import { requestBody } from "./changes.js";
 import { countryCode } from "./countries.js";
-import { failure, h, icon, oneAtATime, redraw } from "../html.js";
+import { each, failure, h, icon, oneAtATime, redraw } from "../html.js";
 import { attributeLabel, COUNTRY, countryList } from "./values.js";
 
 /** @import {Change} from "./changes.js" */
@@ -67,14 +66,7 @@ export async function trialPanel(page, subject) {
         ...it,
         label: attributeLabel(it.name, /^user|^targeting/.test(id ?? "") ? id : undefined),
       }));
-      if (subject.problems.length === 0 || !inputs.firstChild)
-        each(
-          inputs,
-          attributes,
-          (/** @type {{name: string}} */ { name }) => name,
-          field,
-          () => {},
-        );
+      if (subject.problems.length === 0 || !inputs.firstChild) each(inputs, attributes, ({ name }) => name, field);
       const waits = subject.problems.length > 0 && h("small", {}, "Complete your changes to try them.");
       redraw(results, changed && result("With your changes", changed, true), published && result("Published", published, !changed), waits);
     } catch (error) {

@@ -1,8 +1,7 @@
 // Shows a new key once, beside the code that connects an SDK, and waits for its first client.
 
 import { openDialog } from "../dialog.js";
-import { write } from "../dom.js";
-import { button, copyable, failure, h, oneAtATime, redraw, select } from "../html.js";
+import { button, copyable, failure, h, oneAtATime, redraw, select, write } from "../html.js";
 import { sentence } from "../words.js";
 import { snippets } from "./snippets.js";
 

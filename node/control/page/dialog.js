@@ -45,6 +45,14 @@ export function openDialog({ environment, watch }, title, ...content) {
   return dialog;
 }
 
+/** Runs `work` once no dialog is open, unless the person has left the view. A new view would close the dialog in which they type.
+ * @type {(signal: AbortSignal, work: () => unknown) => unknown} */
+export function afterDialogs(signal, work) {
+  const dialog = document.querySelector("dialog[open]");
+  if (dialog) return dialog.addEventListener("close", () => afterDialogs(signal, work), { signal });
+  return signal.aborted || work();
+}
+
 /**
  * Shows a result above the page, so that no row moves under the pointer.
  * @param {string} text

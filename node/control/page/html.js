@@ -5,8 +5,6 @@ import { date, escaped, sentence } from "./words.js";
 /** @typedef {Node | string | false | null | undefined} Child */
 /** @typedef {Record<string, string | boolean | null | undefined | ((event: any) => void)>} Properties */
 
-const CONTROLS = "a, button, input, select, summary, textarea, [tabindex]";
-
 /** @type {(text: string) => string} */
 const visible = (text) => text.replace(/[^\n\t]+/g, escaped);
 
@@ -130,14 +128,14 @@ function undisturbed(place, change) {
   const focused = document.activeElement;
   if (!(focused instanceof HTMLElement) || focused === place || !place.contains(focused)) return change();
   const [key, label] = [focused.dataset.key, labelOf(focused)];
-  const alike = () =>
-    /** @type {HTMLElement[]} */ ([...place.querySelectorAll(CONTROLS)]).filter((it) =>
-      key ? it.dataset.key === key : it.tagName === focused.tagName && labelOf(it) === label,
+  const twins = () =>
+    /** @type {HTMLElement[]} */ ([...place.querySelectorAll(focused.tagName)]).filter(
+      (it) => it.dataset.key === key && labelOf(it) === label,
     );
-  const position = alike().indexOf(focused);
+  const position = twins().indexOf(focused);
   change();
   if (document.activeElement === focused) return;
-  const successor = focused.isConnected ? focused : (alike()[position] ?? alike()[0]);
+  const successor = focused.isConnected ? focused : (twins()[position] ?? (key ? byKey(place, key) : null));
   if (isTextField(focused) && isTextField(successor)) {
     if (typedIn.has(focused)) typedIn.add(Object.assign(successor, { value: focused.value }));
     successor.setSelectionRange(focused.selectionStart, focused.selectionEnd, focused.selectionDirection ?? undefined);
@@ -150,7 +148,7 @@ function undisturbed(place, change) {
  * @param {Element} place */
 function focusAround(place) {
   if (!(place instanceof HTMLElement) || !place.checkVisibility()) return void (place.parentElement && focusAround(place.parentElement));
-  if (!place.matches(CONTROLS)) {
+  if (!place.hasAttribute("tabindex")) {
     place.tabIndex = -1;
     place.addEventListener("blur", () => place.removeAttribute("tabindex"), { once: true });
   }

@@ -6,6 +6,7 @@ import { isSignedIn, signOut, withQuery } from "./api.js";
 import { clusterPlace } from "./cluster-view.js";
 import "./colours.js";
 import { settler } from "./commit.js";
+import { afterDialogs } from "./dialog.js";
 import { flagsPlace } from "./flags/place.js";
 import { clearHeader, showHeader } from "./header.js";
 import { byKey, failure, find, h, isTextField, redraw, refreshAges } from "./html.js";
@@ -39,6 +40,7 @@ let leavingProject = new AbortController();
 /** @type {ProjectWatch | null} */
 let project = null;
 let isSignedOut = false;
+let shownSubject = "";
 
 /** @type {(url: URL | Location) => string} */
 const placeOf = ({ pathname }) => pathname.slice(pathname.lastIndexOf("/") + 1);
@@ -53,8 +55,11 @@ function leave() {
 /** @param {HTMLElement} view */
 function replaceView(view) {
   for (const id of ["environment", "rollout", "draft"]) find(id).hidden = true;
-  // What the person has typed belongs to the last view, although another flag has fields with the same keys.
-  if (isTextField(document.activeElement)) document.activeElement.blur();
+  const address = new URLSearchParams(location.search);
+  const subject = JSON.stringify(["project", "environment", "id"].map((name) => address.get(name)));
+  // Another flag has fields with the same keys, and must not get what the person has typed.
+  if (subject !== shownSubject && isTextField(document.activeElement)) document.activeElement.blur();
+  shownSubject = subject;
   redraw(find("view"), view);
 }
 
@@ -102,7 +107,7 @@ async function show() {
   } catch (error) {
     if (signal.aborted) return;
     const { status = 500 } = /** @type {Refusal} */ (error);
-    if (status >= 500) setTimeout(() => signal.aborted || show(), RETRY_AFTER_MS);
+    if (status >= 500) setTimeout(() => afterDialogs(signal, show), RETRY_AFTER_MS);
     const way = status === 404 && h("a", { href: "flags.html" }, "Open the flags");
     shown = {
       view: h("div", { class: "panel blank" }, h("h1", {}, status === 404 ? "Not found" : "This cannot be shown"), failure(error), way),
@@ -128,8 +133,8 @@ async function go(address) {
   const isSame = new URL(address, location.href).href === location.href;
   history[isSame ? "replaceState" : "pushState"](null, "", address);
   await show();
-  // The view has opened a dialog.
-  if (document.querySelector("dialog[open]")) return;
+  // The person has begun to type while the node answered, or the view has opened a dialog.
+  if (isTextField(document.activeElement) || document.querySelector("dialog[open]")) return;
   const kept = key && byKey(document, key);
   if (!kept) scrollTo(0, 0);
   (kept || find("main")).focus({ preventScroll: true });

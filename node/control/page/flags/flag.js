@@ -171,6 +171,7 @@ function effectOf(page, subject) {
     published && h("p", {}, h("small", {}, who), published),
     change && published && icon("arrow"),
     change && h("p", { class: "after" }, h("small", {}, "With your changes"), blocked || h("bdi", {}, after ?? "the same")),
+    subject.isBehind && h("small", { class: "note odd" }, "A colleague has changed it. The form shows that once you leave its fields."),
     progress && h("small", { class: "note odd" }, `${progress}.${elsewhere}`),
     ...notes.map((note) => h("small", { class: "note" }, onlyIn ? `In ${onlyIn}: ${note}` : note)),
     onlyIn && h("small", { class: "note odd" }, "Users in the other regions still get it by the rules from before the rollout."),

@@ -1,5 +1,6 @@
 // The list of an environment's objects, with the search. The filters are in the address.
 
+import { afterDialogs } from "../dialog.js";
 import { underWay } from "../rollout-state.js";
 import { count, list, person, several } from "../words.js";
 import { action, stopOf } from "./changes.js";
@@ -32,14 +33,15 @@ const NONE_YET = {
 /** @param {Page} page */
 export async function listView(page) {
   const { environment, watch, address, signal } = page;
+  const showAgain = () => afterDialogs(signal, () => page.go(environment.address()));
   if (!watch.news.release) {
-    watch.addEventListener("version", () => page.go(environment.address()), { signal });
+    watch.addEventListener("version", showAgain, { signal });
     const empty = h("div", {}, emptyView(page));
     environment.addEventListener("draft", () => redraw(empty, emptyView(page)), { signal });
     return empty;
   }
   if (page.session.facts.opaque_formats.some((name) => name === watch.news.format)) {
-    watch.addEventListener("version", () => page.go(environment.address()), { signal });
+    watch.addEventListener("version", showAgain, { signal });
     return fileView(`${environment.project}/${environment.name}`, watch.news.release.version);
   }
   const canCreate = Boolean(page.session.abilities(watch.news.format));

@@ -86,7 +86,7 @@ export async function rulesForm({ environment, session, watch }, subject) {
     const edit = subject.change?.edit;
     const isAdjusted = edit?.kind === "rules" && edit.adjustment;
     const isMoved = isAdjusted && edit.model.rules.some(({ gives }, index) => gives !== said?.rules[index]?.gives);
-    const fits = said?.rules.length === places.length && !subject.isMerged && !isMoved;
+    const fits = said?.rules.length === places.length && !subject.isMerged && !subject.isBehind && !isMoved;
     places.forEach((place, index) => write(place, (fits && sentences[index]) || ""));
     redraw(
       others,

@@ -22,6 +22,9 @@ export class Subject extends EventTarget {
   problems = [];
   /** @type {Finding[]} */
   warnings = [];
+  /** What the form shows while there is no edit. It is older than `found` while the person is in the form.
+   * @type {Found | null | undefined} */
+  #drawn;
   #typing = 0;
   #isEditing = false;
   /** The form shows an edit that is published, and `found` is still from before it. */
@@ -44,7 +47,7 @@ export class Subject extends EventTarget {
         // After a merge the form lacks the colleague's edits, so the next edit must not begin from it.
         const isNext = environment.ownVersion === (this.found?.release.version ?? 0) + 1;
         this.#isPublished = !this.change && isNext && !this.#isOvertaken(last);
-        if (!this.#isPublished) this.dispatchEvent(new Event("replaced"));
+        if (!this.#isPublished) this.#replace();
       }
       last = this.change;
       clearTimeout(this.#typing);
@@ -53,6 +56,7 @@ export class Subject extends EventTarget {
     environment.addEventListener("draft", onDraft, { signal });
     // The page's bar reports a node that does not answer.
     watch.addEventListener("version", () => this.load().catch(() => {}), { signal });
+    watch.addEventListener("news", () => this.isBehind && this.#catchUp() && this.check(), { signal });
   }
 
   get change() {
@@ -73,10 +77,28 @@ export class Subject extends EventTarget {
     return change?.base !== undefined && change.base.text !== this.object?.text;
   }
 
+  /** Whether the form has no edit, and does not show a colleague's change yet. */
+  get isBehind() {
+    return !this.change && this.#drawn?.object?.digest !== this.object?.digest;
+  }
+
+  #replace() {
+    this.#drawn = this.found;
+    this.dispatchEvent(new Event("replaced"));
+  }
+
+  /** Waits until the person has left the form, because a new rule at its top would put another rule under their caret. */
+  #catchUp() {
+    const isFree = !document.activeElement?.closest("#rules, #json");
+    if (isFree) this.#replace();
+    return isFree;
+  }
+
   load = oneAtATime(async () => {
-    const before = this.object?.digest;
     this.found = await this.environment.find(this.id);
-    if (!this.change?.edit && (this.#isPublished || this.object?.digest !== before)) this.dispatchEvent(new Event("replaced"));
+    if (this.#isPublished && !this.change) this.#replace();
+    else if (this.#drawn !== undefined && this.isBehind) this.#catchUp();
+    else this.#drawn = this.found;
     this.#isPublished = false;
     await this.check();
   });
@@ -86,7 +108,10 @@ export class Subject extends EventTarget {
    * @param {Edit | undefined} edit
    */
   setEdit(edit) {
-    const { id, change, object, found } = this;
+    // Without an edit, the form has what is published.
+    if (!edit) this.#drawn = this.found;
+    const { id, change } = this;
+    const [found, object] = [this.#drawn, this.#drawn?.object];
     const version = this.#isPublished ? this.environment.ownVersion : (found?.release.version ?? 0);
     const base = object && !this.#isPublished ? { rules: object.rules, text: object.text } : undefined;
     const begun = { id, name: object?.name ?? id, role: object?.role ?? "other", version, base };

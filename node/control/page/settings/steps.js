@@ -3,7 +3,7 @@
 import { ask, withQuery } from "../api.js";
 import { commit } from "../commit.js";
 import { confirm } from "../confirm.js";
-import { toast } from "../dialog.js";
+import { afterDialogs, toast } from "../dialog.js";
 import { button, checkbox, failure, h, moment, redraw, since } from "../html.js";
 import { person } from "../words.js";
 
@@ -21,11 +21,11 @@ export const change = ({ project, environment }, action, what) =>
 /** Shows the result of a change, at this address or else at the same one.
  * @type {(visit: Visit, result: string, address?: string) => () => Promise<void>} */
 export const thenShow =
-  ({ session, go }, result, address) =>
+  ({ session, signal, go }, result, address) =>
   async () => {
     toast(result);
     await session.load().catch(() => {});
-    await go(address ?? location.href);
+    await afterDialogs(signal, () => go(address ?? location.href));
   };
 
 /** A tick that overrides a refusal. It appears only after the node has refused for this reason.

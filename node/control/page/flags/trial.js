@@ -14,6 +14,10 @@ import { attributeLabel, COUNTRY, countryList } from "./values.js";
 /** @type {Record<string, string>} */
 const EXAMPLES = { boolean: "true or false", version: "Like 2.4.0", time: "Like 2027-01-31T09:00:00Z" };
 
+/** Only a name becomes a code. A code stays as it is typed, because an application that sends `de` does not match `DE`.
+ * @type {(typed: string) => string} */
+const triedCountry = (typed) => (typed.trim().length > 3 ? countryCode(typed) : typed).trim();
+
 /** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
 export async function trialPanel(page, subject) {
   const { environment } = page;
@@ -52,7 +56,7 @@ export async function trialPanel(page, subject) {
   const evaluate = oneAtATime(async () => {
     const given = [...user]
       .filter(([, value]) => value.trim())
-      .map(([name, value]) => [name, name === COUNTRY ? countryCode(value) : value.trim()]);
+      .map(([name, value]) => [name, name === COUNTRY ? triedCountry(value) : value.trim()]);
     const changes = subject.problems.length > 0 ? [] : environment.changesFor(subject.id).flatMap(merged);
     const asked = JSON.stringify({ id: subject.preview?.stored_id ?? subject.id, context: Object.fromEntries(given) });
     const body = changes.length > 0 ? `${asked.slice(0, -1)},"changes":${requestBody(changes)}}` : asked;
@@ -68,7 +72,17 @@ export async function trialPanel(page, subject) {
       }));
       if (subject.problems.length === 0 || !inputs.firstChild) each(inputs, attributes, ({ name }) => name, field);
       const waits = subject.problems.length > 0 && h("small", {}, "Complete your changes to try them.");
-      redraw(results, changed && result("With your changes", changed, true), published && result("Published", published, !changed), waits);
+      const country = read.has(COUNTRY) ? (user.get(COUNTRY) ?? "").trim() : "";
+      const code =
+        triedCountry(country) !== country &&
+        h("small", {}, `${country} is tried as ${triedCountry(country)}, which applications must send.`);
+      redraw(
+        results,
+        code,
+        changed && result("With your changes", changed, true),
+        published && result("Published", published, !changed),
+        waits,
+      );
     } catch (error) {
       redraw(results, failure(error));
     }

@@ -1,5 +1,6 @@
 // The dialog in which a person confirms one step, such as an approval, an abort or a revocation.
 
+import { SENT } from "./commit.js";
 import { button, h, write } from "./html.js";
 
 /** @import {Child} from "./html.js" */
@@ -28,13 +29,23 @@ export function confirm({ title, label, effect, content = [], isDanger, reason: 
   });
   const refusal = h("p", { class: "refusal", role: "alert" });
   const submit = h("button", { class: isDanger ? "main danger" : "main" }, label);
-  let isSent = false;
+  const cancel = button("Cancel", () => dialog.close());
+  const progress = h("p", { class: "empty", hidden: true }, SENT);
+
+  /** @param {boolean} isSent */
+  function showSent(isSent) {
+    progress.hidden = !isSent;
+    // A disabled button would lose the focus.
+    submit.ariaDisabled = String(isSent);
+    write(cancel, isSent ? "Close" : "Cancel");
+  }
 
   async function onsubmit(/** @type {Event} */ event) {
     event.preventDefault();
     await ready;
-    if (isSent || !dialog.open || !form.reportValidity()) return;
-    isSent = true;
+    if (!progress.hidden || !dialog.open || !form.reportValidity()) return;
+    showSent(true);
+    write(refusal, "");
     try {
       const next = await send(reason.value.trim());
       dialog.close();
@@ -44,7 +55,7 @@ export function confirm({ title, label, effect, content = [], isDanger, reason: 
       // The bar at the top of the page then follows the outcome.
       if (inDoubt) return dialog.close();
       write(refusal, `Nothing was changed: ${fact}.`);
-      isSent = false;
+      showSent(false);
     }
   }
 
@@ -56,12 +67,8 @@ export function confirm({ title, label, effect, content = [], isDanger, reason: 
     ...content,
     needsReason && h("label", { class: "field" }, needsReason === "required" ? "Reason" : "Reason (optional)", reason),
     refusal,
-    h(
-      "div",
-      { class: "buttons" },
-      submit,
-      button("Cancel", () => dialog.close()),
-    ),
+    progress,
+    h("div", { class: "buttons" }, submit, cancel),
   );
   const described = { "aria-labelledby": "step-title", "aria-describedby": effect && "step-effect" };
   const dialog = h("dialog", { class: "narrow", ...described, onclose: () => dialog.remove() }, form);

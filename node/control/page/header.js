@@ -16,7 +16,7 @@ export function showHeader({ session, project, signal, go }, place) {
       find("projects"),
       names.length > 0 && select(names, project?.name ?? "", choose, { "aria-label": "Project", "data-key": "project" }),
     );
-    write(find("operator"), isSignedIn() ? session.facts.operator : "");
+    write(find("operator"), isSignedIn() ? session.facts.operator : session.principal === "" ? "Open to all readers" : "");
     write(find("sign"), isSignedIn() ? "Sign out" : "Sign in");
   }
   const showCount = () => write(find("pending-count"), project?.pendingCount ? count(project.pendingCount) : "");

@@ -2,14 +2,15 @@
 
 import { activityPlace } from "./activity.js";
 import { clearAlerts, showAlerts } from "./alerts.js";
-import { isSignedIn, signOut, withQuery } from "./api.js";
+import { ask, isSignedIn, signOut, withQuery } from "./api.js";
 import { clusterPlace } from "./cluster-view.js";
 import "./colours.js";
-import { settler } from "./commit.js";
+import { doubts, settler } from "./commit.js";
+import { confirm } from "./confirm.js";
 import { afterDialogs } from "./dialog.js";
 import { flagsPlace } from "./flags/place.js";
 import { clearHeader, showHeader } from "./header.js";
-import { byKey, failure, find, h, isTextField, redraw, refreshAges } from "./html.js";
+import { button, byKey, failure, find, h, isTextField, redraw, refreshAges } from "./html.js";
 import { pendingPlace } from "./pending/place.js";
 import { ProjectWatch } from "./project-watch.js";
 import { Session } from "./session.js";
@@ -32,6 +33,8 @@ const SESSION_INTERVAL_MS = 10_000;
 
 /** Ages are in whole minutes. */
 const AGES_INTERVAL_MS = 10_000;
+
+const OPEN = "You are signed out, but this console is open: anybody who reaches it can read all flags without signing in.";
 
 const session = new Session();
 const settleDoubts = settler(session);
@@ -141,8 +144,8 @@ async function go(address) {
 }
 
 /** Removes all that the page has shown, because the next person at this screen may not be allowed to see it.
- * @param {string} why */
-function askForSignIn(why) {
+ * @type {(why: string, cancel?: HTMLElement) => void} */
+function askForSignIn(why, cancel) {
   isSignedOut = true;
   leave();
   watchProject(null);
@@ -150,7 +153,7 @@ function askForSignIn(why) {
   clearAlerts();
   for (const id of ["toasts", "notices", "said", "environments", "status", "draft"]) redraw(find(id));
   for (const part of find("rollout").querySelectorAll("b, span")) redraw(part);
-  const form = signInForm({ heading: h("h1", {}, "Sign in to Meridian"), why }, () => location.reload());
+  const form = signInForm({ heading: h("h1", {}, "Sign in to Meridian"), why, cancel }, () => location.reload());
   replaceView(h("div", { id: "sign-in", class: "panel" }, form));
   document.title = "Sign in – Meridian";
   form.querySelector("input")?.focus();
@@ -165,14 +168,31 @@ addEventListener("signed-out", (event) => {
   askForSignIn(why);
 });
 
-find("sign").addEventListener("click", async () => {
-  if (!isSignedIn()) return (await session.signInAgain("Sign in")) && show();
+async function endSession() {
   askForSignIn("");
   forgetAll();
-  await signOut().then(
+  try {
+    await signOut();
+  } catch (error) {
+    return askForSignIn(sentence(/** @type {Error} */ (error).message));
+  }
+  // A reload of an open console would show all data again, as if the sign-out had failed.
+  await ask("session", { secret: null }).then(
+    () =>
+      askForSignIn(
+        OPEN,
+        button("Continue without signing in", () => location.reload()),
+      ),
     () => location.reload(),
-    (error) => askForSignIn(sentence(error.message)),
   );
+}
+
+find("sign").addEventListener("click", async () => {
+  if (!isSignedIn()) return (await session.signInAgain("Sign in")) && show();
+  const [doubt] = doubts();
+  if (!doubt) return endSession();
+  const effect = `${doubt.what} has been sent, and may still be made. If you sign out now, look for its outcome in Activity.`;
+  confirm({ title: "Sign out before the cluster has answered", label: "Sign out", effect, isDanger: true, send: async () => endSession });
 });
 
 addEventListener("click", (event) => {

@@ -119,6 +119,13 @@ export async function start(binary, executablePath, screenshots, { hasElections 
       const response = await fetch(`http://${Object.values(cluster.admin)[0]}/objects/${environment}`, request);
       if (!response.ok) throw new Error(await response.text());
     },
+    /** What an application gets through OFREP, from the node that the tabs use. */
+    async evaluate(key, flag, context = { targetingKey: "u-0" }) {
+      const request = { method: "POST", headers: { authorization: `Bearer ${key}` }, body: JSON.stringify({ context }) };
+      const response = await fetch(`http://${Object.values(cluster.http)[0]}/ofrep/v1/evaluate/flags/${flag}`, request);
+      if (!response.ok) throw new Error(await response.text());
+      return (await response.json()).value;
+    },
     async put(environment, format, document, ...flags) {
       const child = run(binary, ["publish", environment, "-", "--format", format, ...flags], { env });
       child.child.stdin.end(document);

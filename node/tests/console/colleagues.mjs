@@ -7,7 +7,7 @@ import { environmentWith, flag, share, USERS } from "./fixtures.mjs";
 import { sdkOf } from "./sdks.mjs";
 
 export async function testColleagues(tools) {
-  for (const test of [fields, rules, configs, segments, values]) await test(tools);
+  for (const test of [fields, rules, typing, configs, segments, values]) await test(tools);
 }
 
 async function twoTabs({ newTab, tokenOf }, project) {
@@ -117,6 +117,64 @@ async function rules(tools) {
   for (const { page } of [ann, bob]) await page.close();
 }
 
+async function typing(tools) {
+  const { meridian, evaluate, put, step } = tools;
+  const targeting = { if: [{ in: [{ var: "targetingKey" }, ["u-0"]] }, "on"] };
+  const key = await environmentWith(tools, "keys/live", { flags: { beta: flag({ targeting }) } });
+  const { page, open, control, press, sees, publish, inspect } = await tools.newTab(await tools.tokenOf("eva", "keys"));
+  const hasFocus = (it) => it.and(page.locator(":focus")).waitFor();
+
+  step("a colleague's publishes neither move the field under the caret nor split what is typed");
+  await open("keys/live", { id: "flag/beta" });
+  await control("textbox", "Values").focus();
+  await meridian("flag", "deny", "keys/live", "beta", "bigcorp");
+  await sees("The form shows that once you leave its fields");
+  await inspect("form-behind");
+  await page.keyboard.type("cus");
+  await meridian("flag", "allow", "keys/live", "beta", "u-1");
+  await sees("u-1", page.locator(".effect"));
+  await page.keyboard.type("tomer-123");
+  await press("Review and publish");
+  await publish(4);
+  const users = { "customer-123": true, "u-1": true, bigcorp: false, cus: false, "tomer-123": false };
+  for (const [targetingKey, value] of Object.entries(users)) assert.equal(await evaluate(key, "beta", { targetingKey }), value, targetingKey);
+
+  step("the form catches up when the person leaves it");
+  await control("button", "Remove bigcorp").focus();
+  await meridian("flag", "deny", "keys/live", "beta", "u-2");
+  await sees("The form shows that once you leave its fields");
+  await control("textbox", "User id").focus();
+  await control("button", "Remove u-2").waitFor();
+  await hasFocus(control("textbox", "User id"));
+
+  step("a redraw hands on the focus, the typed text and the caret, also of a control without a key");
+  await page.evaluate(async () => {
+    const { h, redraw } = await import(new URL("html.js", document.querySelector("script").src));
+    globalThis.drawNote = (isThere) => redraw(document.getElementById("notices"), h("p", {}, "news"), isThere && h("input", { "aria-label": "Note" }));
+    drawNote(true);
+  });
+  await control("textbox", "Note").pressSequentially("ac");
+  await page.keyboard.press("ArrowLeft");
+  await page.evaluate(() => [drawNote(true), drawNote(true)]);
+  await page.keyboard.type("b");
+  assert.equal(await control("textbox", "Note").inputValue(), "abc");
+  await page.evaluate(() => drawNote(false));
+  await hasFocus(page.locator("#notices"));
+
+  step("the first version of an environment leaves an open dialog alone");
+  await meridian("env", "create", "keys/test");
+  await open("keys/test");
+  await press("New flag");
+  await page.keyboard.type("check");
+  await put("keys/test", "flagd", JSON.stringify({ flags: { first: flag() } }));
+  await sees("Version 1 by");
+  await page.keyboard.type("out");
+  assert.equal(await control("textbox", "Name").inputValue(), "checkout");
+  await page.keyboard.press("Escape");
+  await control("link", "first").waitFor();
+  await page.close();
+}
+
 async function configs(tools) {
   const { meridian, post, step } = tools;
   step("an edit of a Statsig config's rule conflicts with a colleague's new default, and keeps their description");
@@ -189,6 +247,8 @@ async function values(tools) {
   await press("limits", "link");
   const value = control("textbox", "Value of std");
   const text = await value.inputValue();
+  await value.fill("");
+  await sees("The value is empty", page.locator(".variant .problem"));
   await value.fill(text.replace("500", '"5"'));
   await value.and(page.locator("[aria-invalid]")).waitFor();
   await sees(/max_file_mb.*integer/, page.locator(".variant .problem"));

@@ -156,6 +156,13 @@ async function testOutage() {
   await page.getByRole("heading", { level: 1, name: new RegExp(`problems? in .*${leader.region}`) }).waitFor();
   await sees(`members in ${leader.region}`);
 
+  step("the dialog of a stop names the region that it may not reach");
+  const flags = await tools.newTab(cluster.operator_token);
+  await flags.open("demo/production", { id: "gate/checkout" }, follower.region);
+  await flags.press("Stop for everybody");
+  await flags.sees(`in ${leader.region} does not answer, so its clients may not have the kill switch`, flags.page.getByRole("dialog"));
+  await flags.inspect("flags-stop-region-down");
+
   step("without a majority, a rollout stands still, and both pages say that nothing can be published");
   process.kill(nodes.find(({ id }) => id !== leader.id && id !== follower.id).pid, "SIGKILL");
   await sees("This node does not reach");
@@ -171,13 +178,13 @@ async function testOutage() {
   await newcomer.page.getByRole("heading", { level: 1, name: "This node cannot show the cluster now" }).waitFor();
   await newcomer.sees("cannot determine whether");
   await newcomer.page.close();
-  const flags = await tools.newTab(cluster.operator_token);
-  await flags.open("demo/production", { id: "gate/checkout" }, follower.region);
+  await flags.page.reload();
   await flags.page.locator("[data-source=node]").waitFor();
   await flags.sees("stands still in stage 1 of 2");
   await flags.press("Stop for everybody");
   await flags.page.locator("dialog .doubt:not(:empty)").waitFor();
   await flags.sees("It can be published only if a majority");
+  await flags.sees("open the console of another region");
   await flags.inspect("flags-stale");
   await flags.publish();
 
@@ -190,6 +197,7 @@ async function testOutage() {
   await page.keyboard.press("Enter");
   await tab.control("button", "Sign out").waitFor();
   await flags.sees(`Nothing was published. Quorum lost: node ${follower.id} reaches 1 of 3 voters`);
+  await flags.control("link", "bring a voter back").waitFor();
 
   step("the node that answers is killed, and both pages say so");
   process.kill(follower.pid, "SIGKILL");

@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { mkdir, writeFile } from "node:fs/promises";
 
-import { flag } from "./fixtures.mjs";
+import { environmentWith, flag } from "./fixtures.mjs";
 
 const STAFF = { ends_with: [{ var: "email" }, "@example.com"] };
 const MARKUP = "<img src=x onerror=alert(1)>";
@@ -20,6 +20,7 @@ export async function testTrouble(tools) {
   for (const test of [badInput, copies, colleagues, rollout, stopsAndAborts, resumes, faults, plainJson, statsigSegment]) await test({ ...tools, ...tab });
   await tab.page.close();
   await promotion(tools);
+  await leftovers(tools);
 }
 
 async function promotion({ meridian, newTab, tokenOf, step }) {
@@ -41,6 +42,43 @@ async function promotion({ meridian, newTab, tokenOf, step }) {
   await sees(/keeps its 1 named user/, page.getByRole("dialog"));
   await publish(3);
   assert.match(await meridian("flag", "rule", "list", "promo/live", "cart"), /customer-900[^]*FR/);
+  await page.close();
+}
+
+async function leftovers(tools) {
+  const { post, evaluate, step } = tools;
+  const german = flag({ targeting: { if: [{ in: [{ var: "country" }, ["DE"]] }, "on"] } });
+  const key = await environmentWith(tools, "fair/live", { flags: { german, cart: flag(), sale: flag() }, $evaluators: { staff: STAFF } });
+  const { page, open, control, press, sees, inspect } = await tools.newTab(await tools.tokenOf("flo", "fair"));
+
+  step("a country's code is tried as it is typed, and its name as the code");
+  await open("fair/live", { id: "flag/german" });
+  for (const [typed, country] of [["DE", "DE"], ["de", "de"], ["Germany", "DE"]]) {
+    await control("combobox", "Country").fill(typed);
+    const isOn = await evaluate(key, "german", { targetingKey: "u-0", country });
+    await sees(isOn ? /^on$/ : /^off$/, control("group", "Published"));
+  }
+  await sees("Germany is tried as DE");
+
+  step("the reason of a discarded change is not offered for the next one");
+  await control("textbox", "Description").fill("first");
+  await press("Review and publish");
+  await control("textbox", "Reason").fill("for the first");
+  await page.keyboard.press("Escape");
+  await press("Discard changes");
+  await open("fair/live", { id: "evaluator/staff" });
+  await sees(/^segment$/, page.locator(".title"));
+  await control("textbox", /^Values?$/).fill("@example.org");
+  await press("Review and publish");
+  assert.equal(await control("textbox", "Reason").inputValue(), "");
+
+  step("the dialog of a stop names each flag of a schedule that it drops");
+  const switchOn = { defaultVariant: "on" };
+  await post("fair/live", { merge: { "flag/cart": switchOn, "flag/sale": switchOn }, queue: true, not_before_ms: Date.now() + 3_600_000 });
+  await open("fair/live", { id: "flag/cart" });
+  await press("Stop for everybody");
+  await sees(/is dropped.*Its change of sale is dropped with it/, page.getByRole("dialog"));
+  await inspect("flags-stop-drops");
   await page.close();
 }
 

@@ -11,14 +11,15 @@ export async function testSessions(tools) {
   const key = await environmentWith(tools, "desk/live", { flags: { launch: flag(), secret_plan: flag() } });
   const sdk = sdkOf("flagd", tools.cluster, key, "launch", USERS);
   const tab = await tools.newTab(await tools.tokenOf("ida", "desk"));
-  for (const test of [discardedChange, successors, reconnects]) await test({ ...tools, ...tab, sdk });
+  for (const test of [lostChange, successors, reconnects]) await test({ ...tools, ...tab, sdk });
   await tab.page.close();
+  await stalledLink(tools);
 }
 
 const historyOf = async (meridian) => JSON.parse(await meridian("history", "desk/live", "--output", "json")).releases;
 
-async function discardedChange({ page, meridian, sdk, step, open, control, press, sees, publish, inspect }) {
-  step("a change that is discarded after a lost connection is never published, even if its request arrives late");
+async function lostChange({ page, meridian, sdk, step, open, control, press, sees, publish, inspect }) {
+  step("a change can be discarded only once it is settled, and is then never published, even if its request arrives late");
   await open("desk/live", { id: "flag/launch" });
   await control("combobox", "Everybody gets").selectOption("on");
   await press("Review and publish");
@@ -30,9 +31,10 @@ async function discardedChange({ page, meridian, sdk, step, open, control, press
   });
   await publish("may or may not have been made");
   await inspect("in-doubt");
-  await press("Discard changes");
+  assert.equal(await control("button", "Discard changes").count(), 0);
   await page.context().setOffline(false);
   await sees("was not made, and never will be");
+  await press("Discard changes");
   await press("All flags", "link");
   await page.reload();
   await press("launch is active", "switch", "Space");
@@ -43,6 +45,78 @@ async function discardedChange({ page, meridian, sdk, step, open, control, press
   assert.deepEqual([(await fetch(url, { method: "POST", body, headers })).status, repeats], [409, []]);
   assert.equal((await historyOf(meridian)).length, 1);
   assert(!(await sdk())?.includes(true));
+}
+
+/** Holds the next matching request without a reset, until the returned function is called. */
+async function stall(page, address) {
+  let restore;
+  const restored = new Promise((resolve) => (restore = resolve));
+  await page.route(address, (route) => restored.then(() => route.fallback()), { times: 1 });
+  return restore;
+}
+
+async function stalledLink(tools) {
+  const { meridian, step } = tools;
+  const key = await environmentWith(tools, "slow/live", { flags: { launch: flag(), other: flag() } });
+  const gets = () => tools.evaluate(key, "launch");
+  const { page, open, visit, control, press, sees, publish, inspect } = await tools.newTab(await tools.tokenOf("nia", "slow", "admin"));
+  async function sendAndClose(variant) {
+    await control("combobox", "Everybody gets").selectOption(variant);
+    await press("Review and publish");
+    const restore = await stall(page, isPublish);
+    await publish("Closing this dialog does not cancel");
+    await page.keyboard.press("Escape");
+    await sees("Your change of launch in slow/live has been sent, and may still be made");
+    return restore;
+  }
+
+  step("a change on a stalled link stays in view, and cannot be discarded, edited or sent again");
+  await open("slow/live", { id: "flag/launch" });
+  let restore = await sendAndClose("on");
+  await sees(/^Sent$/);
+  assert.equal(await control("button", /Discard changes|Review and publish/).count(), 0);
+  assert(await control("combobox", "Everybody gets").isDisabled());
+  await inspect("sent");
+  await press("Sign out");
+  await sees("If you sign out now");
+  await press("Cancel");
+  await press("All flags", "link");
+  await press("other", "link");
+  await control("textbox", "Description").fill("a second change");
+  await press("Review and publish");
+  await page.locator("#publish:enabled").waitFor();
+  assert.doesNotMatch(await page.getByRole("dialog").innerText(), /launch/);
+  await press("Discard the change of other");
+  assert.equal(await gets(), false);
+  restore();
+  await sees("Your change of launch in slow/live was accepted");
+  assert.equal(await gets(), true);
+
+  step("a late refusal is shown, and the change is a draft again");
+  await open("slow/live", { id: "flag/launch" });
+  restore = await sendAndClose("off");
+  await tools.post("slow/live", { merge: { "flag/launch": { metadata: { description: "a colleague's" } } } });
+  restore();
+  await sees("Your change of launch in slow/live was not made: ");
+  await press("Discard changes");
+  assert.equal(await gets(), true);
+
+  step("the same holds for a step that is confirmed in a dialog");
+  await visit("settings.html?project=slow");
+  await press(/^Revoke /);
+  restore = await stall(page, "**/console/settings");
+  await press("Revoke");
+  await press("Close");
+  await sees(/The revocation of the key .* has been sent/);
+  await press("New SDK key");
+  await control("textbox", "Name").fill("  ");
+  restore();
+  await sees(/The revocation of the key .* was accepted/);
+  await sees("No SDK key in live yet");
+  await press("Create key");
+  await control("textbox", "Name").and(page.locator(":invalid:focus")).waitFor();
+  assert.deepEqual(JSON.parse(await meridian("key", "list", "slow/live", "--output", "json")).keys, []);
+  await page.close();
 }
 
 async function successors({ page, meridian, tokenOf, sdk, step, open, control, press, sees, publish, signIn, inspect }) {
@@ -69,8 +143,14 @@ async function successors({ page, meridian, tokenOf, sdk, step, open, control, p
 
   step("a sign-out leaves nothing in the tab");
   await edit();
-  await Promise.all([page.waitForEvent("load"), press("Sign out")]);
+  await press("Sign out");
+  await sees("You are signed out, but this console is open");
+  await holdsNothing();
+  await inspect("signed-out");
   assert.doesNotMatch(await page.evaluate(() => JSON.stringify(sessionStorage)), /launch|op-/);
+  await press("Continue without signing in");
+  await sees("Open to all readers");
+  await inspect("open-console");
 
   step("a reader drafts, and signs in to publish");
   await press("Sign in");

@@ -23,7 +23,7 @@
  * @property {number} version The version in which the person saw the object. The leader merges the change with those since.
  * @property {Edit} [edit]
  * @property {{rules: Model | null, text: string}} [base] The object in that version, which tells the fields that the person has edited.
- * @property {number} [time_ms] When it last changed in the draft.
+ * @property {boolean} [isSent] Its outcome is not known yet, so it can be neither edited nor discarded.
  * @property {boolean} [active] The new state of the switch.
  * @property {string} [value] The variant or the JSON that a stop gives.
  * @property {boolean} [resume] Ends the flag's stop.
@@ -47,7 +47,8 @@ export const stopOf = (pins) => pins?.findLast(({ gives }) => gives !== undefine
 
 /** What a change does, in a word or two.
  * @type {(change: Change) => string} */
-export function action({ edit, active, resume }) {
+export function action({ edit, active, resume, isSent }) {
+  if (isSent) return "Sent";
   if (resume) return "To resume";
   if (!edit) return active ? "To switch on" : "To stop";
   const words = { rules: "Edited", text: "Edited", create: "New", copy: "Copied", restore: "Restored", delete: "To delete" };
@@ -74,9 +75,14 @@ export function unsendable({ id, edit }) {
     { field: `rules[${index}].share`, share: rule.share },
     ...(rule.also ?? []).map(({ share }, part) => ({ field: `rules[${index}].also[${part}].share`, share })),
   ]);
-  return shares
+  const noNumbers = shares
     .filter(({ share }) => typeof share !== "number")
     .map(({ field }) => ({ id, field, message: "a percentage is a number from 0 to 100" }));
+  // The node would call the value an empty file.
+  const blanks = (edit.model.value_type === "json" ? (edit.model.variants ?? []) : []).flatMap(({ value }, index) =>
+    value.trim() ? [] : { id, field: `variants[${index}].value`, message: 'the value is empty: write a JSON object such as {"size": 2}' },
+  );
+  return [...noNumbers, ...blanks];
 }
 
 /**

@@ -48,6 +48,7 @@ export async function copy(source, destination, ids, withAudience) {
   const changes = copies.map(({ id, text }) => {
     const found = differences.find((it) => it.id === id);
     const drafted = destination.draft.get(id);
+    if (drafted?.isSent) throw new Error(`your change of ${drafted.name} in ${destination.name} has been sent: wait for its outcome`);
     if (drafted?.edit && !(drafted.edit.kind === "copy" && drafted.edit.text === text)) {
       throw new Error(`you have an unpublished change of ${drafted.name} in ${destination.name}: publish or discard it first`);
     }

@@ -61,7 +61,8 @@ export function conditionLine(form, conditions, index, rule) {
 function subjectMenu({ abilities, segments }, condition, path, replace) {
   const { attributes } = abilities;
   const options = [
-    ...attributes.map((name) => ({ value: `=${name}`, label: attributeLabel(name, attributes[0]) })),
+    // The node's sentences use the format's name for the id.
+    ...attributes.map((name, index) => ({ value: `=${name}`, label: index === 0 ? `User id (${name})` : attributeLabel(name) })),
     ...(segments.length > 0 || condition.kind === "segment" ? [{ value: SEGMENT, label: "Segment" }] : []),
     { value: OTHER, label: "Other attribute" },
   ];

@@ -1,6 +1,7 @@
 // An environment: its addresses, the questions about its objects, and the person's unpublished changes.
 
 import { ask, withQuery } from "../api.js";
+import { doubts } from "../commit.js";
 import { recall, remember } from "../storage.js";
 import { requestBody, UNNUMBERED, unsendable } from "./changes.js";
 
@@ -24,7 +25,7 @@ export function isProduction(name) {
   return words.some((word) => /^(prod|live)/.test(word)) || !words.some((word) => REHEARSAL.test(word));
 }
 
-/** Sends the event `draft` when the unpublished changes change. The tab keeps them across reloads. */
+/** Sends the event `draft` when the unpublished changes change, and `sent` when their `isSent` may have. The tab keeps them across reloads. */
 export class Environment extends EventTarget {
   /** The newest version that this page has published. */
   ownVersion = 0;
@@ -46,6 +47,19 @@ export class Environment extends EventTarget {
     /** By id. Only `setChange` writes it.
      * @type {Map<string, Change>} */
     this.draft = new Map(this.recall("changes"));
+    addEventListener("doubts", () => this.#markSent());
+    this.#markSent();
+  }
+
+  #markSent() {
+    const sent = doubts().flatMap(({ draft }) => (draft?.path === this.path ? draft.ids : []));
+    for (const change of this.draft.values()) change.isSent = sent.includes(change.id);
+    this.dispatchEvent(new Event("sent"));
+  }
+
+  /** The changes that the person can still publish or discard. */
+  get unsent() {
+    return [...this.draft.values()].filter(({ isSent }) => !isSent);
   }
 
   /** @type {(parameters?: Parameters) => string} */
@@ -137,18 +151,19 @@ export class Environment extends EventTarget {
    * @param {Change | null} change Null, or a change without an edit, discards it. So a stop is never part of a draft.
    */
   setChange(id, change) {
-    if (change?.edit) this.draft.set(id, Object.assign(change, { time_ms: Date.now() }));
-    else this.draft.delete(id);
+    if (this.draft.get(id)?.isSent) return;
+    if (change?.edit) this.draft.set(id, change);
+    // The reason may be about this change alone.
+    else if (this.draft.delete(id)) this.remember("reason", "");
     this.isDraftStored = this.remember("changes", [...this.draft]);
     this.dispatchEvent(new Event("draft"));
   }
 
-  /** Removes what a request has published from the draft, unless the person has edited it again since they sent that.
-   * @type {(ids: string[], sent_ms: number, version?: number | null) => void} */
-  dropPublished(ids, sent_ms, version) {
+  /** Removes what a request has published from the draft.
+   * @type {(ids: string[], version?: number | null) => void} */
+  dropPublished(ids, version) {
     this.ownVersion = Math.max(this.ownVersion, version ?? 0);
-    for (const id of ids) if ((this.draft.get(id)?.time_ms ?? Infinity) <= sent_ms) this.setChange(id, null);
-    if (ids.length > 0) this.remember("reason", "");
+    for (const id of ids) this.setChange(id, null);
   }
 
   /** @type {(name: string) => any} */

@@ -6,8 +6,8 @@ import { count, list, person, sentence, several } from "../words.js";
 import { action, stopOf, UNNUMBERED } from "./changes.js";
 import { environmentsTab } from "./environments.js";
 import { historyTab } from "./history.js";
-import { audience, button, h, icon, nameOf, redraw, showProblems, since, spaced, tag } from "../html.js";
-import { isPlainFlag } from "./kinds.js";
+import { audience, button, h, icon, nameOf, redraw, showProblems, since, tag } from "../html.js";
+import { isPlainFlag, kindLabel } from "./kinds.js";
 import { ownerNotice } from "./owner.js";
 import { openReview } from "./review.js";
 import { rulesForm } from "./rules.js";
@@ -66,6 +66,7 @@ export async function flagView(page) {
   };
   subject.addEventListener("checked", showEffect);
   watch.addEventListener("news", showTop, { signal });
+  environment.addEventListener("sent", showTop, { signal });
   showEffect();
 
   const back = h("a", { class: "back", href: environment.address(environment.recall("filters") ?? {}) }, icon("back"), "All flags");
@@ -121,7 +122,7 @@ function heading(page, subject) {
           "div",
           { class: "name" },
           h("h1", {}, h("bdi", {}, name)),
-          object && !isPlainFlag(object.kind) && tag(spaced(object.kind)),
+          object && !isPlainFlag(object.kind) && tag(kindLabel(object)),
           (isStopped || object?.enabled === false) &&
             (onlyIn || isEnding ? tag(isStopped ? "Partly stopped" : "Partly off", "odd") : tag(isStopped ? "Stopped" : "Off", "bad")),
           object?.needs_stop_value && tag("No safe value", "odd"),
@@ -133,7 +134,7 @@ function heading(page, subject) {
       h(
         "div",
         { class: "buttons" },
-        change && button("Discard changes", () => page.environment.setChange(id, null), { "data-key": "switch" }),
+        change && !change.isSent && button("Discard changes", () => page.environment.setChange(id, null), { "data-key": "switch" }),
         isStopped && button("Resume", () => resume(), { "data-key": "switch" }),
         !isStopped && object?.enabled === false && button("Switch on", () => start(), { "data-key": "switch" }),
         canStop && button([icon("stop"), label], () => stop(), { class: "danger", "data-key": "switch" }),
@@ -179,10 +180,24 @@ function effectOf(page, subject) {
   ];
 }
 
+/** @type {(page: Page, subject: Subject, form: HTMLElement) => HTMLElement} */
+function lockedWhileSent({ environment, signal }, subject, form) {
+  const lock = h("fieldset", { role: "none" }, form);
+  const show = () => (lock.disabled = Boolean(subject.change?.isSent));
+  environment.addEventListener("sent", show, { signal });
+  show();
+  return lock;
+}
+
 /** @type {(page: Page, subject: Subject) => Promise<HTMLElement>} */
 async function rulesTab(page, subject) {
   const [form, trial] = await Promise.all([rulesForm(page, subject), trialPanel(page, subject)]);
-  return h("div", { class: "columns" }, form, h("div", { class: "stack" }, trial, aboutPanel(page, subject)));
+  return h(
+    "div",
+    { class: "columns" },
+    lockedWhileSent(page, subject, form),
+    h("div", { class: "stack" }, trial, aboutPanel(page, subject)),
+  );
 }
 
 /** @type {(page: Page, subject: Subject) => HTMLElement} */
@@ -217,7 +232,7 @@ function jsonTab(page, subject) {
   subject.addEventListener("checked", showChecked);
   show();
   showChecked();
-  return h("div", { class: "columns" }, form, aboutPanel(page, subject));
+  return h("div", { class: "columns" }, lockedWhileSent(page, subject, form), aboutPanel(page, subject));
 }
 
 /** @type {(page: Page, subject: Subject) => HTMLElement} */
@@ -268,7 +283,8 @@ function aboutPanel(page, subject) {
             "small",
             {},
             last && h("p", {}, `Changed by ${person(last.author)}, `, since(last.time_ms)),
-            object.role === "flag" && h("p", {}, object.last_used_ms ? ["Last used ", since(object.last_used_ms)] : "No use is reported"),
+            object.role === "flag" &&
+              h("p", {}, object.last_used_ms ? ["Last used ", since(object.last_used_ms)] : "No use is known to this node"),
           ),
           button("Delete", remove, { class: "danger", "data-key": "delete" }),
         ),

@@ -33,10 +33,10 @@ export function showFrame(page) {
 
   function showDraft() {
     for (const place of find("environments").querySelectorAll(".count")) {
-      const size = session.at(place.dataset.path)?.draft.size;
+      const size = session.at(place.dataset.path)?.unsent.length;
       write(place, size ? count(size) : "");
     }
-    const changes = [...environment.draft.values()];
+    const changes = environment.unsent;
     const names = environment.isDraftStored ? changes.map(({ name }) => name).join(", ") : "Too large to survive a reload";
     find("draft").hidden = changes.length === 0;
     write(find("draft").querySelector("b"), several(changes.length, "unpublished change"));
@@ -52,7 +52,8 @@ export function showFrame(page) {
   redraw(find("draft"), h("p", {}, h("b"), h("small")), review);
   watch.addEventListener("news", showNews, { signal });
   session.addEventListener("change", showAll, { signal });
-  for (const other of [environment, ...page.siblings]) other.addEventListener("draft", showDraft, { signal });
+  for (const other of [environment, ...page.siblings])
+    for (const event of ["draft", "sent"]) other.addEventListener(event, showDraft, { signal });
   find("environment").hidden = false;
   showNews();
   showAll();
@@ -72,7 +73,7 @@ function environmentChoice({ session, environment, address, go }) {
     const properties = { href: other.address({ id: address.get("id") }), onclick, "aria-current": other === environment && "true" };
     return h("a", properties, other.name, h("span", { class: "count", title: "Unpublished changes", "data-path": other.path }));
   };
-  const options = all.map(({ name, draft }) => ({ value: name, label: draft.size > 0 ? `${name} (unpublished changes)` : name }));
+  const options = all.map(({ name, unsent }) => ({ value: name, label: unsent.length > 0 ? `${name} (unpublished changes)` : name }));
   return [
     all.length > MAX_LINKS
       ? select(options, environment.name, (name) => go(sameIn(name)), { "aria-label": "Environment", "data-key": "environment" })

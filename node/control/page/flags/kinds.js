@@ -8,6 +8,10 @@ import { spaced } from "../html.js";
 /** The kind that people mean by "flag". It comes first, even if a project has more experiments. */
 export const isPlainFlag = (/** @type {string} */ kind) => /flag|feature/.test(kind);
 
+/** The console says "segment" also where a format has another word, such as flagd's "evaluator".
+ * @type {(object: {kind: string, role: string}) => string} */
+export const kindLabel = ({ kind, role }) => (role === "segment" ? role : spaced(kind));
+
 /**
  * @param {Listing["counts"]} counts
  * @param {boolean} hasRules Whether flags and segments can be created in the format, so that their tabs are there when empty.

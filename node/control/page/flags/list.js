@@ -6,8 +6,8 @@ import { count, list, person, several } from "../words.js";
 import { action, stopOf } from "./changes.js";
 import { compareAddress } from "./compare.js";
 import { openCreate } from "./create.js";
-import { announce, audience, button, each, failure, h, icon, oneAtATime, redraw, select, since, spaced, tag, write } from "../html.js";
-import { isPlainFlag, tabsOf } from "./kinds.js";
+import { announce, audience, button, each, failure, h, icon, oneAtATime, redraw, select, since, tag, write } from "../html.js";
+import { isPlainFlag, kindLabel, tabsOf } from "./kinds.js";
 import { underWayNote } from "./rollout.js";
 import { ownerNotice } from "./owner.js";
 import { openReview } from "./review.js";
@@ -22,7 +22,8 @@ const ROWS = 50;
 /** The most that the node lists at once. */
 const MAX_ROWS = 1_000;
 
-const NO_USE = "No SDK has reported a use to this node. Some SDKs never report.";
+const NO_USE =
+  "It may be in use: some SDKs never report, and others report to other nodes. The command “meridian flag unused” asks all nodes.";
 
 /** @type {Record<string, string>} */
 const NONE_YET = {
@@ -237,7 +238,7 @@ export async function listView(page) {
     load();
   };
   addEventListener("keydown", onKey, { signal });
-  environment.addEventListener("draft", showRows, { signal });
+  for (const event of ["draft", "sent"]) environment.addEventListener(event, showRows, { signal });
   watch.addEventListener("news", showRows, { signal });
   watch.addEventListener("version", onVersion, { signal });
   environment.remember("filters", filters);
@@ -300,7 +301,7 @@ function cells(page, row, hasKind) {
     nameCell(
       page,
       row,
-      hasKind && tag(spaced(row.kind)),
+      hasKind && tag(kindLabel(row)),
       isStopped && !differs && tag("Stopped", "bad"),
       row.fault && tag("Fault", "bad"),
       change && tag(action(change), "odd"),
@@ -320,7 +321,7 @@ function cells(page, row, hasKind) {
     h(
       "td",
       { role: "cell", class: "used" },
-      row.last_used_ms ? since(row.last_used_ms) : h("span", { class: "empty", title: NO_USE }, "–"),
+      row.last_used_ms ? since(row.last_used_ms) : h("span", { class: "empty", title: NO_USE }, role === "flag" && "unknown"),
     ),
     h("td", { role: "cell" }, active === null && !differs ? "" : control),
   ];

@@ -54,5 +54,5 @@ function openAskedReview(page) {
   const name = nameOf(id);
   const edit = /** @type {const} */ ({ kind: "restore", version: restored });
   if (restored) openReview(page, { title: `Restore ${name}`, changes: [{ id, name, role: "flag", version: watch.version, edit }] });
-  else if (environment.draft.size > 0) openReview(page);
+  else if (environment.unsent.length > 0) openReview(page);
 }

@@ -8,7 +8,7 @@ import { changedLines } from "./lines.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Child} from "../html.js" */
-/** @import {Changed, Finding, Model, Outcome, Pin} from "../types.js" */
+/** @import {Changed, Finding, Model, Outcome, Pin, Queued} from "../types.js" */
 
 /** Keeps the page responsive after a very large edit. */
 const MAX_DIFF_LINES = 5_000;
@@ -32,7 +32,7 @@ export function timing(outcome) {
     return `It waits in the queue until the rollout of version ${queued.behind_version} is done${begins}.`;
   }
   if (blocks_for_ms === 0 && isPartial(outcome)) return "Each region gets all of it only when the running rollout reaches that region.";
-  if (blocks_for_ms === 0) return `All regions get it immediately.${rollout ? " The running rollout continues with it." : ""}`;
+  if (blocks_for_ms === 0) return `It goes to all regions immediately.${rollout ? " The running rollout continues with it." : ""}`;
   return `It goes in stages: ${rollout}. Other changes wait for at least ${duration(blocks_for_ms)}.`;
 }
 
@@ -110,6 +110,24 @@ export const findingsOf = (findings) =>
     findings.map(({ path, field, message }) =>
       h("li", {}, placeOf(field), sentence(message), !field && path && path !== "$" && [" ", h("code", {}, path)]),
     ),
+  );
+
+/** The node's warning about a dropped change names only its first object.
+ * @type {(warning: Finding, queue: Queued[]) => Finding} */
+export function withAllDropped(warning, queue) {
+  const dropped = warning.rule === "queue/dropped" && queue.find(({ number }) => warning.message.startsWith(`change ${number} `));
+  const others = dropped ? dropped.ids.filter((id) => id !== warning.path).map(nameOf) : [];
+  return others.length > 0 ? { ...warning, message: `${warning.message}. Its change of ${list(others)} is dropped with it` } : warning;
+}
+
+/** What to do if the node reaches no majority. */
+export const quorumAdvice = () =>
+  h(
+    "p",
+    { class: "notice" },
+    "This node may only be cut off, so open the console of another region. If no node reaches a majority, ",
+    h("a", { href: "../runbooks/quorum-lost.md" }, "bring a voter back"),
+    ". Applications keep their last flags until then.",
   );
 
 /** The warnings that say what else a stop does to users or colleagues, or what it fails to do.

@@ -1,14 +1,25 @@
-// Tells the person what has become of their changes, as far as the node has said it.
+// Tells the person where their changes arrive, as far as the node has said it.
 
 import { objectsBySwitch } from "../api.js";
 import { toast } from "../dialog.js";
-import { h } from "../html.js";
-import { list, several, stoppedBy } from "../words.js";
+import { h, write } from "../html.js";
+import { list, sentence, several, stoppedBy } from "../words.js";
 import { isStop, stopOf } from "./changes.js";
 import { isPartial, timing } from "./report.js";
 
-/** @import {Outcome, Page} from "../types.js" */
+/** @import {Arrival, Listing, Outcome, Page} from "../types.js" */
 /** @import {Change} from "./changes.js" */
+
+/** Names the nodes and edges that a stop may not reach. It fills itself, because the node waits for those that do not answer.
+ * @type {(environment: Page["environment"], newest: Listing) => HTMLElement} */
+export function unreachedNotice(environment, { release, rollout }) {
+  const notice = h("p", { class: "notice", role: "status" });
+  // The node would leave out the regions that a rollout has not reached.
+  const version = rollout ? rollout.version - 1 : (release?.version ?? 0);
+  const show = (/** @type {Arrival} */ { unconfirmed }) => unconfirmed && write(notice, sentence(unconfirmed));
+  environment.lookAtArrival(version, true).then(show, () => {});
+  return notice;
+}
 
 /** @type {(changes: Change[], outcome: Outcome) => string} */
 function withoutRelease(changes, { stops = [], warnings }) {

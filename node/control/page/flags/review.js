@@ -1,6 +1,6 @@
 // The review: shows a dry run in words, resolves conflicts, and publishes or queues.
 
-import { commit } from "../commit.js";
+import { commit, SENT } from "../commit.js";
 import { openDialog, toast } from "../dialog.js";
 import { announce, button, h, redraw, tag } from "../html.js";
 import { followedEntry } from "../pending/entry.js";
@@ -11,8 +11,8 @@ import { conflictReport, isDecidedByField } from "./conflict.js";
 import { Decision } from "./decision.js";
 import { ownerNotice, textsToCommit } from "./owner.js";
 import { adviceFor } from "./refusals.js";
-import { card, changedCard, findingsOf, logistics, refusal, stopWarnings, timing } from "./report.js";
-import { tellResult } from "./result.js";
+import { card, changedCard, findingsOf, logistics, quorumAdvice, refusal, stopWarnings, timing, withAllDropped } from "./report.js";
+import { tellResult, unreachedNotice } from "./result.js";
 import { alsoTakenBack } from "./rollout.js";
 import { stopChoice } from "./safe-value.js";
 
@@ -71,7 +71,7 @@ class Review {
     this.page = page;
     this.environment = environment;
     this.isDraft = !plan;
-    this.changes = plan?.changes ?? [...environment.draft.values()];
+    this.changes = plan?.changes ?? environment.unsent;
     this.report = h("div", { class: "report stack" });
     const { changes, isDraft } = this;
     this.decision = new Decision(environment, { changes, isDraft, onChange: () => this.check(), onSubmit: () => this.submit() });
@@ -188,7 +188,8 @@ class Review {
 
   /** Warnings come first, so that no long list of changes hides them.
    * @type {(outcome: Outcome, newest: Listing) => void} */
-  showOutcome(outcome, { pins, owner }) {
+  showOutcome(outcome, newest) {
+    const { pins, owner, queue } = newest;
     const { changed, queued, blocks_for_ms, freshness } = outcome;
     this.#queued = queued;
     // Only an admin can skip an approval.
@@ -212,7 +213,9 @@ class Review {
       ),
     );
     const hasTick = cards.some((it) => it.querySelector("[required]"));
-    const warnings = outcome.warnings.filter(({ rule }) => rule !== "objects/merged" && !(hasTick && rule === "pin/ended"));
+    const warnings = outcome.warnings
+      .filter(({ rule }) => rule !== "objects/merged" && !(hasTick && rule === "pin/ended"))
+      .map((warning) => withAllDropped(warning, queue));
     const { notice, folded } = this.changes.every(isStop)
       ? stopWarnings(warnings)
       : {
@@ -223,6 +226,7 @@ class Review {
     const edited = changed.filter(({ id }) => this.changes.some((change) => change.id === id && !isStop(change) && !change.resume));
     this.show(
       [
+        freshness.stale ? quorumAdvice() : this.changes.every(isStop) && unreachedNotice(this.environment, newest),
         this.mergeNotice(outcome),
         queued && this.abortOffer(),
         edited.length > 0 && ownerNotice(owner),
@@ -324,7 +328,7 @@ class Review {
       this.check();
     };
     if (way === "override") return button("Continue anyway", override);
-    if (way === "runbook") return h("a", { href: "../runbooks/quorum-lost.md" }, "Runbook");
+    if (way === "runbook") return quorumAdvice();
     if (way === "sign-in") return button("Sign in", async () => (await this.signIn()) && this.check());
     return way !== "correct" && button("Check again", () => this.check());
   }
@@ -369,10 +373,9 @@ class Review {
     const ids = this.isDraft ? changes.map(({ id }) => id) : [];
     const names = changes.length > 3 ? several(changes.length, "flag") : list(changes.map(({ name }) => name));
     const subject = { what: `Your change of ${names} in ${environment.path}`, draft: { path: environment.path, ids } };
-    const sent_ms = Date.now();
     // An answer to an earlier check must not offer the button again.
     this.#checks += 1;
-    this.show([h("p", { class: "empty" }, "Publishing…")]);
+    this.show([h("p", { class: "empty" }, SENT)]);
     decision.form.hidden = true;
     try {
       /** @type {{answer?: Outcome, version?: number | null}} */
@@ -381,16 +384,15 @@ class Review {
         (request_id) => requestBody(changes, { ...fields, request_id }),
         subject,
       );
-      environment.dropPublished(ids, sent_ms, answer?.release && !answer.queued ? answer.newest_version : version);
+      environment.dropPublished(ids, answer?.release && !answer.queued ? answer.newest_version : version);
       this.conclude(
         answer ? "" : version ? `Version ${version} is published to ${environment.name}.` : "The cluster has accepted your change.",
       );
       if (answer) tellResult(this.page, changes, answer);
     } catch (error) {
       const refused = /** @type {Refusal} */ (error);
-      // The bar at the top of the page then follows the outcome.
-      if (refused.inDoubt || refused.status === 401) this.dialog.close();
-      else if (!this.dialog.open) toast(`Nothing was published. ${sentence(refused.message)}`);
+      // The bar at the top of the page then has the outcome.
+      if (refused.inDoubt || refused.status === 401 || !this.dialog.open) this.dialog.close();
       else if (refused.reason === "object-conflict") {
         this.#overtaken = conflictsOf(refused).map(({ path }) => path);
         this.check();

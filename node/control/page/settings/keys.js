@@ -21,7 +21,13 @@ const KINDS = [
 /** @type {(visit: ProjectVisit, environment: Environment, reload: () => void) => void} */
 function askForKey(visit, environment, reload) {
   const { project, name, path } = environment;
-  const label = h("input", { required: true, maxlength: "100", autocomplete: "off", placeholder: "Like orders-service" });
+  const label = h("input", {
+    required: true,
+    pattern: ".*\\S.*",
+    maxlength: "100",
+    autocomplete: "off",
+    placeholder: "Like orders-service",
+  });
   const kind = select(KINDS, KINDS[0].value, () => {}, {});
   const targets = h("input", { autocomplete: "off", placeholder: "All applications" });
   async function send() {

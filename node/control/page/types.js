@@ -31,6 +31,7 @@
  * @property {"rollout" | "resume" | "approval" | "time" | "bake" | "check"} waits_for
  * @property {number | null} wait_ends_ms
  * @property {string | null} why It is paused or was dropped.
+ * @property {number | null} halted_ms When it was paused or dropped.
  * @property {string | null} approved_by
  * @property {string} overrides
  * @property {number} steps_done
@@ -70,7 +71,7 @@
  * @property {string | null} fault Why nodes cannot evaluate it.
  * @property {boolean | null} elsewhere The switch in the regions that a rollout has not reached, if it differs.
  * @property {string[]} targets
- * @property {(Release & {reason: string}) | null} last_change
+ * @property {(Release & {reason: string, change: string}) | null} last_change
  * @property {Pin[]} pins
  */
 
@@ -188,7 +189,7 @@
 
 /**
  * @typedef {Release & {change: string, action?: string, is_staged?: boolean, operator_message: string, reason?: string, origin?: string, descriptions?: string[], previous_version?: number}} Entry
- * @typedef {Entry & {environment: string, objects: {id: string, change: string}[], changed_total?: number}} Activity
+ * @typedef {Entry & {environment: string, objects: {id: string, change: string}[], changed?: string[], changed_total?: number}} Activity
  * @typedef {{entries: Entry[], next_before: number | null, oldest_version: number}} History
  */
 
@@ -253,6 +254,59 @@
  * @property {boolean} stands_still The node reaches no leader, so `hold` is unknown.
  * @property {string[]} [carries] The first ids of the objects that it changes. The cluster's messages lack them.
  * @property {number} [carries_total]
+ */
+
+/**
+ * A node of the cluster. Its `service` is null if it does not answer.
+ * @typedef {object} Member
+ * @property {number} id
+ * @property {string} region
+ * @property {string} zone
+ * @property {string} role
+ * @property {boolean} is_leader
+ * @property {boolean} healthy
+ * @property {string | null} service
+ * @property {string} [problem]
+ * @property {number} term
+ * @property {number} applied_index
+ * @property {number} lag
+ * @property {number} streams
+ * @property {number | null} staleness_ms
+ * @property {{round_trips: {node: number, micros: number}[]} | null} vitals
+ */
+
+/**
+ * @typedef {{subject: string, severity: string, seen: string, advice: string, runbook?: string, nodes?: number[]}} Diagnosis
+ * @typedef {Record<"admitted_per_second" | "refused_per_second" | "refused_streams_per_second" | "refused_light_per_second", number>} Rates
+ * @typedef {Rates & Record<"environment" | "key" | "key_label" | "address", string | null> & {nodes: string[], limits: string[]}} Source
+ * @typedef {object} Cluster
+ * @property {{cluster_id: string, nodes: Member[], answered_by: number}} status
+ * @property {number} now_ms
+ * @property {Diagnosis[]} diagnoses
+ * @property {Freshness} freshness
+ * @property {{sources: Source[], uncounted: string[]}} traffic
+ * @property {string | null} traffic_note
+ */
+
+/**
+ * `served` has the version of each environment, by the id of the node.
+ * @typedef {{name: string, version: number, newest: Release | null, rollout: Rollout | null}} Head
+ * @typedef {{name: string, served: Record<number, Record<string, number>>, environments: Head[]}} Versions
+ * @typedef {Release & {project: string, environment: string}} Latest
+ * @typedef {Record<"kind" | "environment" | "name" | "who" | "detail", string> & {time_ms: number, node: number | null}} LiveEvent
+ */
+
+/**
+ * A level without a region and a project is the sum of all.
+ * @typedef {object} Level
+ * @property {string} slo
+ * @property {string | null} region
+ * @property {string | null} project
+ * @property {number | null} good_ratio
+ * @property {number} budget_left
+ * @property {Record<string, number>} burn_rates By window.
+ * @property {"page" | "ticket"} [alert]
+ * @typedef {{objectives: {slo: string, target: number}[], levels: Level[]}} Levels
  */
 
 /**

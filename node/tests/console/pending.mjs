@@ -6,13 +6,25 @@ import { environmentWith, flag, share, USERS } from "./fixtures.mjs";
 import { sdkOf } from "./sdks.mjs";
 
 export async function testPending(tools) {
-  const { cluster, meridian, newTab, step, tokenOf } = tools;
-  const flags = { pay: flag(), sale: flag({ state: "DISABLED", defaultVariant: "on" }), tips: share(5) };
-  const sdk = sdkOf("flagd", cluster, await environmentWith(tools, "mall/live", { flags }), "pay", USERS);
+  const { cluster, evaluate, meridian, newTab, post, step, tokenOf } = tools;
+  const sale = flag({ state: "DISABLED", defaultVariant: "on" });
+  const key = await environmentWith(tools, "mall/live", { flags: { pay: flag(), sale, flash: sale, tips: share(5) } });
+  const sdk = sdkOf("flagd", cluster, key, "pay", USERS);
+  async function someoneGetsTips() {
+    for (const { id } of USERS) if (await evaluate(key, "tips", { targetingKey: id })) return true;
+    return false;
+  }
   const queue = async () => JSON.parse(await meridian("queue", "list", "mall/live", "--output", "json")).queue;
-  const author = await newTab(await tokenOf("ona", "mall", "publisher", "--approver"));
+  const ona = await tokenOf("ona", "mall", "publisher", "--approver");
+  const author = await newTab(ona);
   const approver = await newTab(await tokenOf("pia", "mall", "publisher", "--approver"));
   const confirm = (tab, label) => tab.control("button", label, tab.page.getByRole("dialog")).press("Enter");
+  /** Opens the only queued change, and returns its number. */
+  async function openChange(tab) {
+    const [{ number }] = await queue();
+    await tab.visit(`pending.html?project=mall&environment=live&change=${number}`);
+    return number;
+  }
 
   step("a request has an address, its author cannot approve it, and a colleague sees who gets what");
   await author.visit("pending.html?project=mall");
@@ -30,23 +42,72 @@ export async function testPending(tools) {
   await author.sees(/After\s*everybody/);
   assert.equal(await author.control("button", "Approve").count(), 0);
   assert(!(await sdk())?.includes(true));
+  // The card asks again after a failed request.
+  await approver.page.route(/\/console\/queue\//, (route) => route.abort(), { times: 1 });
   await approver.page.goto(author.page.url());
   await approver.sees(/Before\s*nobody\s*After\s*everybody/);
   await approver.inspect("pending-change");
   await approver.press("Approve");
   await approver.inspect("pending-approve");
   await confirm(approver, "Approve");
-  await author.sees("It has left the queue");
+  for (const tab of [author, approver]) await tab.sees(/by ona is published/);
+  await approver.page.locator("#view :focus").waitFor();
   assert(!(await sdk())?.includes(false));
+  await author.visit("pending.html?project=mall&environment=live&change=99");
+  await author.sees("Change 99 is not in the queue");
 
   step("a stop needs no approval, and drops the request of its flag");
   await meridian("flag", "ramp", "mall/live", "tips", "50", "--queue");
   await author.open("mall/live");
   await author.press("tips is active", "switch", "Space");
-  await author.publish("tips is stopped in all regions");
+  await author.publish("tips is stopped in all regions", "INC-7");
   await author.press(/^Pending/, "link");
   await author.sees(/tips/, author.control("region", "Dropped in the last week"));
-  await meridian("flag", "resume", "mall/live", "tips", "--now", "--reason", "a test");
+  const [{ halted_ms }] = JSON.parse(await meridian("queue", "list", "mall/live", "--output", "json")).dropped;
+  await author.page.locator(`time[datetime="${new Date(halted_ms).toISOString()}"]`).waitFor();
+
+  step("the approver of a resume sees who stopped the flag and why, and approves only what they saw");
+  await post("mall/live", { resume: { "flag/tips": true }, queue: true }, ona);
+  await openChange(approver);
+  await approver.press("Approve");
+  await approver.sees(/tips was stopped by ona .*INC-7/, approver.page.getByRole("dialog"));
+  await approver.inspect("pending-resume");
+  await meridian("flag", "ramp", "mall/live", "tips", "8", "--now", "--reason", "a test");
+  await confirm(approver, "Approve");
+  await approver.sees(/Nothing was changed: a flag of change \d+ has changed meanwhile/);
+  assert(!(await someoneGetsTips()));
+  await approver.page.keyboard.press("Escape");
+  await approver.sees(/After\s*8 %/);
+  await approver.press("Approve");
+  await confirm(approver, "Approve");
+  await approver.sees("is published");
+  assert(await someoneGetsTips());
+
+  step("a Withdraw that is confirmed after the sale has begun leaves its end alone");
+  await post("mall/live", { active: { "flag/flash": true }, until_ms: Date.now() + 86_400_000, queue: true }, ona);
+  const flash = await openChange(author);
+  await author.sees(/After\s*everybody/);
+  await author.press("Withdraw");
+  await meridian("queue", "approve", "mall/live", String(flash));
+  await author.page.locator(".queued", { hasText: "waits until" }).waitFor();
+  await confirm(author, "Withdraw");
+  await author.sees(`Nothing was changed: change ${flash} has made a step meanwhile`);
+  assert.deepEqual((await queue()).map(({ number, steps_done }) => [number, steps_done]), [[flash, 1]]);
+  await author.page.keyboard.press("Escape");
+
+  step("a pause says that the end of the sale goes on, and a removal shows that it takes the end away");
+  await author.press("Pause the queue");
+  await author.control("textbox", "Reason").fill("a freeze");
+  await author.inspect("pending-pause");
+  await confirm(author, "Pause");
+  await author.sees(`Nothing is paused. The pause does not hold back change ${flash}`);
+  await author.press("Withdraw");
+  await author.sees(/It has begun, and users keep what they get now/);
+  await author.sees(/Before\s*everybody/, author.page.getByRole("dialog"));
+  await author.inspect("pending-withdraw");
+  await confirm(author, "Withdraw");
+  await author.sees(/was dropped on .*ona .*removed it/);
+  assert.equal(await evaluate(key, "flash"), true);
   await meridian("env", "set", "mall/live", "--approvals", "off");
 
   step("a sale is scheduled with its end, paused, and removed");
@@ -64,25 +125,37 @@ export async function testPending(tools) {
   await author.publish("Queued. It waits until");
   const times = await author.page.evaluate((all) => all.map((time) => new Date(time).getTime()), [inDays(2), inDays(3)]);
   (await queue())[0].steps.forEach(({ not_before_ms }, index) => assert(Math.abs(not_before_ms - times[index]) <= 120_000));
-  await meridian("flag", "ramp", "mall/live", "tips", "10,50,100", "--bake", "1h", "--unchecked");
+  await meridian("flag", "ramp", "mall/live", "tips", "10,50,100", "--bake", "1h", "--require", "errors");
   await approver.visit("pending.html?project=mall");
   await approver.sees("Ramp");
   await approver.sees("Scheduled");
   await approver.inspect("pending");
   await approver.control("link", /tips/, approver.control("region", "Scheduled and queued")).press("Enter");
   await approver.sees(/After\s*everybody/);
+  await approver.sees("The ramp is 8 % → 10 % → 50 % → 100 %. Each step bakes for 60 min, and must pass the check “errors”.");
+  assert.equal(await approver.page.locator(".step").count(), 3);
   await approver.inspect("pending-ramp");
   await approver.press("Pause the queue");
   await approver.control("textbox", "Reason").fill("a freeze");
   await confirm(approver, "Pause");
+  await approver.sees("2 changes are paused.");
   await approver.sees(/is paused: .*a freeze/);
   assert.deepEqual((await queue()).map(({ paused }) => paused), [true, true]);
   await approver.press("Remove");
   await confirm(approver, "Remove");
-  await approver.sees(/was dropped: pia .*removed it/);
+  await approver.sees(/was dropped on .*: pia .*removed it/);
   assert.deepEqual((await queue()).flatMap(({ ids }) => ids), ["flag/sale"]);
   await approver.visit("pending.html?project=mall");
   await approver.control("link", /sale/, approver.control("region", "Waiting for a person")).press("Enter");
+
+  step("a Resume does not release a change that a colleague has paused since");
+  await approver.press("Resume the queue");
+  await post("mall/live", { adjust: { "flag/tips": { allow: { users: ["u-1"] } } }, not_before_ms: Date.now() + 86_400_000, queue: true });
+  await meridian("queue", "pause", "mall/live", "--reason", "not yet");
+  await confirm(approver, "Resume");
+  await approver.sees("Nothing was changed: the paused changes are no longer");
+  assert.deepEqual((await queue()).map(({ paused }) => paused), [true, true]);
+  await approver.page.keyboard.press("Escape");
   await approver.press("Resume the queue");
   await confirm(approver, "Resume");
   await approver.sees("Pause the queue");

@@ -24,6 +24,10 @@ export async function testRegions(tools) {
   await sees(`So far only in ${far.region}`);
   await press("Stop for everybody");
   await publish("launch is stopped in all regions");
+  await page.goto(page.url().replace(/flags\.html.*/, "pending.html?project=globe&environment=live&rollout=2"));
+  await sees(/launch was stopped by zoe .*a test/);
+  await inspect("pending-rollout-stopped");
+  await page.goBack();
   await sees(/^Stopped$/, page.locator(".title"));
   assert.doesNotMatch(await page.locator("#view").innerText(), /only in|other regions/);
   assert.notEqual(await isOn("launch", far.region), true);

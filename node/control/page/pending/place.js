@@ -1,17 +1,16 @@
 // The place Pending: the rollouts and the queued changes of a project, and the page of each.
 
-import { activityItem, searchActivity } from "../activity.js";
 import { withQuery } from "../api.js";
 import { addressedEnvironment } from "../flags/place.js";
-import { environmentTag, failure, h, icon, oneAtATime, redraw, since } from "../html.js";
-import { showRollouts } from "../rollout-card.js";
+import { environmentTag, h, icon, moment, redraw, since } from "../html.js";
 import { count, person, sentence } from "../words.js";
 import { followedEntry } from "./entry.js";
+import { rolloutPanel, rolloutParts } from "./rollout.js";
 import { kindTag, waitsFor } from "./state.js";
 
 /** @import {Environment} from "../flags/environment.js" */
 /** @import {Child} from "../html.js" */
-/** @import {ProjectVisit, Queued, Rollout, Shown} from "../types.js" */
+/** @import {ProjectVisit, Queued, Shown} from "../types.js" */
 
 /** @type {(visit: ProjectVisit) => Promise<Shown>} */
 export async function pendingPlace(visit) {
@@ -21,7 +20,10 @@ export async function pendingPlace(visit) {
   if (project.error) throw project.error;
   const [change, rollout] = ["change", "rollout"].map((name) => Number(address.get(name)));
   if (environment && change) return { view: changeView(visit, environment, change), where: environment.path };
-  if (environment && rollout) return { view: await rolloutView(visit, environment, rollout), where: environment.path };
+  if (environment && rollout) {
+    const parts = await rolloutParts(visit, environment, rollout);
+    return { view: detailPage(environment, `Rollout of version ${rollout}`, ...parts), where: environment.path };
+  }
   return { view: overview(visit, environment) };
 }
 
@@ -38,74 +40,31 @@ const detailPage = (environment, title, ...content) =>
 /** @type {(visit: ProjectVisit, environment: Environment, number: number) => HTMLElement} */
 function changeView({ project, signal }, environment, number) {
   const isIt = (/** @type {Queued} */ entry) => entry.number === number;
-  function gone() {
-    const pending = project.pendingIn(environment.name);
-    const dropped = pending?.dropped.find(isIt);
+  /** @param {Queued} [last] */
+  function gone(last) {
+    const dropped = project.pendingIn(environment.name)?.dropped.find(isIt);
+    const named = (/** @type {Queued} */ { message, by }) => `“${message}” by ${person(by)}`;
+    const unknown = `Change ${number} is not in the queue. It was published, or was dropped long ago, or has never existed.`;
     const text = dropped
-      ? `“${dropped.message}” by ${person(dropped.by)} was dropped: ${dropped.why}.`
-      : "It has left the queue. Activity shows what was published.";
+      ? `${named(dropped)} was dropped on ${moment(dropped.halted_ms ?? dropped.time_ms)}: ${dropped.why}.`
+      : last
+        ? `${named(last)} is published.`
+        : unknown;
+    const rollout = last && !dropped && project.pendingIn(environment.name)?.rollout;
     return h(
       "div",
       { class: "panel blank" },
       h("p", {}, text),
       h("a", { href: environment.addressIn("activity.html") }, "Open the activity"),
-      pending?.rollout
-        ? h(
-            "a",
-            { href: environment.addressIn("pending.html", { rollout: pending.rollout }) },
-            `Follow the rollout of version ${pending.rollout}`,
-          )
-        : null,
+      rollout ? h("a", { href: environment.addressIn("pending.html", { rollout }) }, `Follow the rollout of version ${rollout}`) : null,
     );
   }
   return detailPage(environment, `Change ${number}`, followedEntry({ project, environment }, signal, isIt, gone));
 }
 
-/** A panel that follows the rollouts that `load` gives.
- * @type {(visit: ProjectVisit, load: () => Promise<(Rollout | null)[]>) => HTMLElement} */
-function rolloutPanel({ session, project, signal }, load) {
-  const [problem, cards] = [h("div"), h("div")];
-  const panel = h(
-    "section",
-    { class: "panel", "aria-labelledby": "rollouts-title", hidden: true },
-    h("h2", { id: "rollouts-title" }, "Rollouts"),
-    problem,
-    cards,
-  );
-  const show = oneAtATime(async () => {
-    try {
-      const rollouts = (await load()).filter((rollout) => rollout !== null);
-      showRollouts(cards, rollouts, session);
-      redraw(problem);
-      panel.hidden = rollouts.length === 0;
-    } catch (error) {
-      redraw(problem, failure(error));
-      panel.hidden = false;
-    }
-  });
-  project.addEventListener("answer", show, { signal });
-  show();
-  return panel;
-}
-
-/** @type {(visit: ProjectVisit, environment: Environment, version: number) => Promise<HTMLElement>} */
-async function rolloutView(visit, environment, version) {
-  const panel = rolloutPanel(visit, async () => [await environment.rollout(version)]);
-  const { rows } = await searchActivity(environment.project, { environment: environment.name, version });
-  const items = rows.map((row) => activityItem(visit.session, environment.project, row));
-  const changes =
-    items.length > 0 ? h("ol", { class: "history" }, items) : h("p", { class: "blank" }, `${environment.path} has no version ${version}.`);
-  return detailPage(
-    environment,
-    `Rollout of version ${version}`,
-    panel,
-    h("section", { class: "panel flush", "aria-label": "Changes" }, changes),
-  );
-}
-
 /** @type {(environment: Environment, entry: Queued, isDropped: boolean) => HTMLElement} */
 function entryItem(environment, entry, isDropped) {
-  const { number, message, by, time_ms, why } = entry;
+  const { number, message, by, time_ms, halted_ms, why } = entry;
   const link = h(
     "a",
     { href: environment.addressIn("pending.html", { change: number }), "data-key": `${environment.name} ${number}` },
@@ -122,9 +81,9 @@ function entryItem(environment, entry, isDropped) {
         "small",
         {},
         h("b", {}, person(by)),
-        " · ",
-        since(time_ms),
-        ` · ${sentence(isDropped ? `dropped: ${why}` : `it ${waitsFor(entry)}`)}`,
+        isDropped
+          ? [" · Dropped ", since(halted_ms ?? time_ms), `: ${why}.`]
+          : [" · ", since(time_ms), ` · ${sentence(`it ${waitsFor(entry)}`)}`],
       ),
     ),
     !isDropped && h("div", {}, kindTag(entry)),
@@ -195,6 +154,14 @@ const nothingPending = (project) =>
       "p",
       {},
       "Rollouts, requests for approval, schedules and ramps appear here. To request or schedule a change, edit a flag and review it.",
+    ),
+    h(
+      "p",
+      {},
+      "To start a ramp, run ",
+      h("code", {}, "meridian flag ramp"),
+      ". ",
+      h("a", { href: "../runbooks/ramps.md" }, "How ramps work"),
     ),
     h("a", { class: "button", href: withQuery("flags.html", { project }) }, "Open the flags"),
   );

@@ -1,9 +1,8 @@
 // The place Activity: who changed what and when, in all environments of a project. The search is in the address.
 
 import { ask, withQuery } from "./api.js";
-import { announce } from "./dom.js";
 import { authorship } from "./flags/history.js";
-import { button, environmentTag, failure, h, nameOf, redraw, select } from "./html.js";
+import { announce, button, environmentTag, failure, h, nameOf, redraw, select } from "./html.js";
 import { count, several } from "./words.js";
 
 /** @import {Parameters} from "./api.js" */
@@ -50,11 +49,12 @@ export function activityItem(session, project, row) {
   );
 }
 
-/** The value of a field for a local time, from an address that has UTC.
+/** The local date and time, as fields take them, from an address that has UTC.
  * @param {string} utc */
-function localTime(utc) {
+function localParts(utc) {
   const time = new Date(utc);
-  return Number.isNaN(time.getTime()) ? "" : new Date(time.getTime() - time.getTimezoneOffset() * MINUTE_MS).toISOString().slice(0, 16);
+  if (Number.isNaN(time.getTime())) return [];
+  return new Date(time.getTime() - time.getTimezoneOffset() * MINUTE_MS).toISOString().slice(0, 16).split("T");
 }
 
 /** @type {(visit: ProjectVisit) => Promise<Shown>} */
@@ -78,8 +78,10 @@ export async function activityPlace({ session, project, address, signal }) {
     const times = { since_ms: Date.parse(since), until_ms: Date.parse(until) + MINUTE_MS - 1 };
     const page = await searchActivity(project.name, { ...texts, ...times, from }).catch((/** @type {Error} */ error) => error);
     if (turn !== searches || signal.aborted) return;
-    if (page instanceof Error) return redraw(foot, failure(page));
+    // Also after a failure, because the old rows would stand under the new search.
     if (!from) list.replaceChildren();
+    const again = button("Try again", () => load(from, wanted), { "data-key": "older" });
+    if (page instanceof Error) return redraw(foot, failure(page), again);
     list.append(...page.rows.map((row) => activityItem(session, project.name, row)));
     const shown = list.children.length;
     isPaged = wanted > ROWS;
@@ -109,11 +111,14 @@ export async function activityPlace({ session, project, address, signal }) {
     const input = h("input", { type: "search", value: filters[name], autocomplete: "off", spellcheck: "false", oninput });
     return h("label", { class: "field" }, label, input);
   };
-  /** @type {(name: string, label: string) => HTMLElement} */
-  const time = (name, label) => {
-    const oninput = () => filter(name, input.value && new Date(input.value).toISOString());
-    const input = h("input", { type: "datetime-local", value: localTime(filters[name]), oninput });
-    return h("label", { class: "field" }, label, input);
+  /** Two fields, because one for both has no value until the person has typed a time too.
+   * @type {(name: string, label: string, defaultTime: string) => HTMLElement} */
+  const period = (name, label, defaultTime) => {
+    const oninput = () => filter(name, day.value && new Date(`${day.value}T${time.value || defaultTime}`).toISOString());
+    const [shownDay, shownTime] = localParts(filters[name]);
+    const day = h("input", { type: "date", max: "9999-12-31", "aria-label": `${label}, day`, value: shownDay, oninput });
+    const time = h("input", { type: "time", "aria-label": `${label}, time`, value: shownTime === defaultTime ? "" : shownTime, oninput });
+    return h("fieldset", { class: "field period" }, h("legend", {}, label), h("div", {}, day, time));
   };
   const environments = [
     { value: "", label: "All" },
@@ -125,8 +130,10 @@ export async function activityPlace({ session, project, address, signal }) {
     text("author", "Author"),
     text("message", "Message"),
     h("label", { class: "field" }, "Environment", environment),
+    period("since", "From", "00:00"),
+    period("until", "Until", "23:59"),
   ];
-  const form = h("div", { class: "activity-filters", role: "search" }, fields, time("since", "From"), time("until", "Until"));
+  const form = h("div", { class: "activity-filters", role: "search" }, fields);
 
   const versions = () => String(project.news.environments.map(({ version }) => version));
   let known = versions();
@@ -138,5 +145,12 @@ export async function activityPlace({ session, project, address, signal }) {
   project.addEventListener("answer", onNews, { signal });
   await load();
   const results = h("section", { class: "panel flush", "aria-label": "Results" }, list, foot);
-  return { view: h("div", {}, h("div", { class: "title" }, h("h1", {}, "Activity")), form, results) };
+  const scope = h(
+    "p",
+    { class: "empty" },
+    "These are the published versions. For approvals, declined requests, settings, ID lists, the steps of rollouts and stops that changed no value, run ",
+    h("code", {}, `meridian audit tail --project ${project.name}`),
+    ".",
+  );
+  return { view: h("div", {}, h("div", { class: "title" }, h("div", {}, h("h1", {}, "Activity"), scope)), form, results) };
 }

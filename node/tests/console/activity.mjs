@@ -27,7 +27,7 @@ export async function testActivity(tools) {
   await hasRows(58);
 
   step("it is searched by author, message, environment and time, and the search is in the address");
-  for (const [label, text, count] of [["Author", "VIC", 1], ["Message", "step 2", 11], ["Flag", "cart", 3], ["From", "2099-01-01T00:00", 0]]) {
+  for (const [label, text, count] of [["Author", "VIC", 1], ["Message", "step 2", 11], ["Flag", "cart", 3], ["From, day", "2099-01-01", 0]]) {
     await page.getByLabel(label, { exact: true }).fill(text);
     await hasRows(count);
     await page.reload();
@@ -37,6 +37,16 @@ export async function testActivity(tools) {
   }
   await control("combobox", "Environment").selectOption("live");
   await hasRows(2);
+  const { time_ms } = JSON.parse(await meridian("history", "books/live", "--output", "json")).releases[0];
+  await page.getByLabel("Until, day").fill(await page.evaluate((ms) => new Date(ms).toLocaleDateString("sv"), time_ms));
+
+  step("a failed search leaves no old rows, and a day without a time counts to its end");
+  await page.route(/\/console\/activity\/.*author=vic/, (route) => route.abort(), { times: 1 });
+  await page.getByLabel("Author").fill("vic");
+  await sees("The node does not answer");
+  assert.equal(await rows.count(), 0);
+  await press("Try again");
+  await hasRows(1);
 
   step("a token of one environment sees no other");
   const narrow = await newTab(await tokenOf("wes", "books/live", "reader"));

@@ -1,7 +1,6 @@
 // The bars that stay at the top of every place for as long as their cause lasts.
 
-import { announce, each, find, mark, write } from "./dom.js";
-import { button, h } from "./html.js";
+import { announce, button, each, find, h, mark, write } from "./html.js";
 
 /** @typedef {{text: string, tone?: "odd", dismiss?: () => void}} Alert */
 
@@ -30,7 +29,7 @@ function draw() {
   const create = (/** @type {Line} */ { source, dismiss }) =>
     h("p", { class: "doubt", "data-source": source }, h("span"), dismiss && button("Dismiss", dismiss));
   const update = (/** @type {HTMLElement} */ bar, /** @type {Line} */ { text, tone }) => {
-    write(bar.firstChild, text);
+    write(bar.children[0], text);
     mark(bar, "tone", tone);
   };
   each(find("alerts"), lines, (/** @type {Line} */ { key }) => key, create, update);

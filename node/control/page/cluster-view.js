@@ -2,8 +2,8 @@
 
 import { ask, reportSignedOut } from "./api.js";
 import { showCluster } from "./cluster.js";
-import { announce, find, mark, write } from "./dom.js";
-import { showLevels } from "./levels.js";
+import { announce, find, mark, write } from "./html.js";
+import { showLevels, sums } from "./levels.js";
 import { Link } from "./link.js";
 import { forgetEvents, showEvents, showLatest, showProject } from "./project.js";
 import { showRollouts } from "./rollout-card.js";
@@ -12,13 +12,11 @@ import { token } from "./storage.js";
 import { leadership, verdict } from "./verdict.js";
 import { clock, span } from "./words.js";
 
-/** @import {Refusal, Rollout, Shown, Visit} from "./types.js" */
-/** @import {Cluster} from "./verdict.js" */
+/** @import {Cluster, Head, Latest, Level, Refusal, Rollout, Shown, Versions, Visit} from "./types.js" */
 
 /**
  * The last message of each kind.
- * @typedef {{name: string, served: object, environments: {name: string, version: number, rollout: Rollout | null}[]}} Versions
- * @typedef {{cluster?: Cluster, overview?: {rollouts: Rollout[], releases: unknown[]}, project?: Versions}} Told
+ * @typedef {{cluster?: Cluster, overview?: {rollouts: Rollout[], releases: Latest[]}, project?: Versions}} Told
  * @typedef {keyof typeof STATES} State
  */
 
@@ -41,6 +39,8 @@ export function clusterPlace(visit) {
 class ClusterView {
   /** @type {Told} */
   #told = {};
+  /** @type {Level[]} */
+  #levels = [];
   /** @type {State} */
   #state = "asking";
   #lost = { since: 0, why: "", isFromNode: false };
@@ -116,8 +116,10 @@ class ClusterView {
       find("become-publisher").hidden = rollouts.every((it) => session.at(`${it.project}/${it.environment}`)?.rights.may_publish);
       showLatest(overview.releases, cluster.now_ms);
     }
-    const environments = project?.environments.map((it) => ({ ...it, rollout: it.rollout && { ...it.rollout, stands_still } }));
-    if (project) showProject({ ...project, environments }, cluster.status.nodes, cluster.now_ms);
+    if (project) {
+      const environments = project.environments.map((it) => ({ ...it, rollout: it.rollout && { ...it.rollout, stands_still } }));
+      showProject({ ...project, environments }, cluster.status.nodes, cluster.now_ms);
+    }
     this.#showState();
   }
 
@@ -143,7 +145,7 @@ class ClusterView {
 
   #showState() {
     const [state, { cluster, overview }, { since, why, isFromNode }] = [this.#state, this.#told, this.#lost];
-    const known = cluster ? verdict(cluster, overview?.rollouts) : { text: "Asking the cluster…" };
+    const known = cluster ? verdict(cluster, overview?.rollouts, this.#levels) : { text: "Asking the cluster…" };
     const { text, tone } = state === "lost" || state === "refused" ? { text: this.#trouble, tone: "bad" } : known;
     write(find("headline"), text);
     mark(find("headline"), "tone", tone);
@@ -170,7 +172,7 @@ class ClusterView {
 
   /** @type {(before: Versions, now: Versions) => void} */
   #sayChanged(before, { environments }) {
-    /** @param {Versions["environments"][0]} environment */
+    /** @param {Head} environment */
     const state = ({ name, version, rollout }) => `${name} is at version ${version}${rollout ? `, rollout ${summary(rollout).text}` : ""}.`;
     const old = new Set(before.environments.map(state));
     const news = environments.filter((it) => it.version > 0 && !old.has(state(it))).map(state);
@@ -184,5 +186,7 @@ class ClusterView {
     if (this.visit.signal.aborted) return;
     find("levels-panel").hidden = !levels;
     if (levels) showLevels(levels);
+    this.#levels = levels ? sums(levels) : [];
+    this.#showState();
   }
 }

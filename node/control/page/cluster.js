@@ -1,13 +1,17 @@
 // The cluster view: summary, figures, problems, nodes and traffic.
-// @ts-nocheck
 
-import { each, fill, find, make, withCode, write, writeWithCode } from "./dom.js";
+import { each, find, h, write, writeWithCode } from "./html.js";
 import { drawRing } from "./ring.js";
+import { fill } from "./table.js";
 import { answers, isPressing, leadership, locatedSubject, voters } from "./verdict.js";
 import { count, list, rate, sentence, several, span } from "./words.js";
 
+/** @import {Cell, Column} from "./table.js" */
+/** @import {Cluster, Diagnosis, Member, Source} from "./types.js" */
+
 const MAX_SOURCES = 12;
 
+/** @type {(cluster: Cluster) => void} */
 export function showCluster({ status, diagnoses, traffic, traffic_note, freshness }) {
   const leader = status.nodes.find((node) => node.is_leader);
   write(find("cluster-id"), `Cluster ${status.cluster_id}`);
@@ -20,23 +24,23 @@ export function showCluster({ status, diagnoses, traffic, traffic_note, freshnes
   showTraffic(traffic, traffic_note);
 }
 
+/** @type {(status: Cluster["status"], leader?: Member) => void} */
 function showFacts(status, leader) {
   const { all, current } = voters(status.nodes);
-  const staleness = status.nodes.map(({ staleness_ms }) => staleness_ms);
+  const staleness = status.nodes.map(({ staleness_ms }) => staleness_ms ?? Infinity);
   const facts = [
     ["Term", leader ? count(leader.term) : "–"],
     ["Current voters", `${current} of ${all}`],
-    ["Fresh within", staleness.length > 0 && !staleness.includes(null) ? span(Math.max(...staleness)) : "unknown"],
+    ["Fresh within", staleness.length > 0 && !staleness.includes(Infinity) ? span(Math.max(...staleness)) : "unknown"],
     ["Streams", count(status.nodes.reduce((sum, { streams }) => sum + streams, 0))],
   ];
-  const fact = () => make("div", {}, make("dt"), make("dd"));
-  each(find("facts"), facts, ([name]) => name, fact, (element, [name, value]) => {
-    write(element.firstElementChild, name);
-    write(element.lastElementChild, value);
-  });
+  const blank = (/** @type {string[]} */ [name]) => h("div", {}, h("dt", {}, name), h("dd"));
+  const nameOf = (/** @type {string[]} */ [name]) => name;
+  each(find("facts"), facts, nameOf, blank, (element, [, value]) => write(element.children[1], value));
 }
 
-/** Leaves out what the page says elsewhere: a hold or a pause has its card, and the table has the silent nodes of a lost quorum. */
+/** Leaves out what the page says elsewhere: a hold or a pause has its card, and the table has the silent nodes of a lost quorum.
+ * @type {(status: Cluster["status"], all: Diagnosis[]) => void} */
 function showProblems({ nodes }, all) {
   const repeated = voters(nodes).isLost ? ["rollouts", "pauses", "leader", "members"] : ["rollouts", "pauses"];
   const diagnoses = all.filter(({ subject }) => !repeated.includes(subject)).map((it) => ({ ...it, subject: locatedSubject(it, nodes) }));
@@ -47,22 +51,28 @@ function showProblems({ nodes }, all) {
   write(find("warnings-count"), several(warnings.length, "warning"));
 }
 
+/** @type {(ul: HTMLElement, diagnoses: Diagnosis[]) => void} */
 function showDiagnoses(ul, diagnoses) {
-  const item = () => make("li", {}, make("b"), make("span"), make("small"));
-  each(ul, diagnoses, ({ subject }, index) => `${subject} ${index}`, item, (element, { subject, seen, advice, runbook }) => {
-    write(element.firstChild, subject);
-    const link = runbook ? [" ", make("a", { href: `../runbooks/${runbook.split("/").at(-1)}` }, "Runbook")] : [];
-    [withCode(seen), [...withCode(sentence(advice)), ...link]].forEach((parts, index) => {
-      const [old, now] = [element.children[index + 1], make("span", {}, ...parts)];
-      // An unchanged link keeps the focus.
-      if (old.textContent !== now.textContent) old.replaceChildren(now);
-    });
+  /** @param {Diagnosis} diagnosis */
+  const blank = ({ subject, runbook }) => {
+    const link = runbook && [" ", h("a", { href: `../runbooks/${runbook.split("/").at(-1)}` }, "Runbook")];
+    return h("li", {}, h("b", {}, subject), h("span"), h("small", {}, h("span"), link));
+  };
+  /** @type {(diagnosis: Diagnosis, index: number) => string} */
+  const keyOf = ({ subject, runbook }, index) => `${subject} ${runbook} ${index}`;
+  each(ul, diagnoses, keyOf, blank, (item, { seen, advice }) => {
+    const [fact, remedy] = item.querySelectorAll("span");
+    writeWithCode(fact, seen);
+    writeWithCode(remedy, sentence(advice));
   });
   ul.hidden = diagnoses.length === 0;
 }
 
+/** @type {(leader?: Member) => Column<Member>[]} */
 function columns(leader) {
+  /** @type {(node: Member, value: string) => string} */
   const known = (node, value) => (answers(node) ? value : "–");
+  /** @param {Member} node */
   const away = (node) => {
     const trip = leader?.vitals?.round_trips.find((trip) => trip.node === node.id);
     return trip ? span(trip.micros / 1_000) : "–";
@@ -80,21 +90,23 @@ function columns(leader) {
   ];
 }
 
+/** @type {(node: Member) => Cell} */
 function state(node) {
   if (!answers(node)) return { text: "no answer", note: node.problem, tone: "bad" };
-  if (node.service !== "serving") return { text: node.service, tone: "odd" };
+  if (node.service !== "serving") return { text: node.service ?? "", tone: "odd" };
   if (!node.healthy) return { text: "limited", note: node.problem, tone: "odd" };
   return "serves";
 }
 
+/** @type {(traffic: Cluster["traffic"], note: string | null) => void} */
 function showTraffic({ sources, uncounted }, note) {
+  /** @type {Column<Source>[]} */
   const columns = [
     { label: "Source", of: describeSource },
     { label: "Admitted", kind: "right", of: (it) => rate(it.admitted_per_second) },
     { label: "Refused", kind: "right", of: describeRefusals },
   ];
-  const keyOf = ({ environment, key, address }) => `${environment} ${key} ${address}`;
-  fill(find("traffic"), columns, sources.slice(0, MAX_SOURCES), keyOf);
+  fill(find("traffic"), columns, sources.slice(0, MAX_SOURCES), ({ environment, key, address }) => `${environment} ${key} ${address}`);
   find("no-traffic").hidden = sources.length > 0;
   const more = sources.length > MAX_SOURCES ? ["the command `meridian limit show` lists more"] : [];
   const notes = [...(note ? [note] : []), ...uncounted.map((fact) => `not counted: ${fact}`), ...more];
@@ -102,12 +114,14 @@ function showTraffic({ sources, uncounted }, note) {
   find("traffic-notes").hidden = notes.length === 0;
 }
 
+/** @type {(source: Source) => Cell} */
 function describeSource({ environment, key, key_label, address, nodes }) {
   const name = key && `key ${key}${key_label ? ` (${key_label})` : ""}`;
   if (address) return { text: address, note: `${name ?? "without a valid key"}, on ${list(nodes)}` };
-  return key ? { text: name, note: environment } : { text: environment ?? "Without a valid key", note: "in total" };
+  return name ? { text: name, note: environment ?? "" } : { text: environment ?? "Without a valid key", note: "in total" };
 }
 
+/** @type {(source: Source) => Cell} */
 function describeRefusals({ refused_per_second, refused_streams_per_second: streams, refused_light_per_second: light, limits }) {
   const notes = [light > 0 && `${rate(light)} light`, streams > 0 && `${rate(streams)} streams`, limits.length > 0 && `by ${list(limits)}`];
   return { text: rate(refused_per_second + streams), note: notes.filter(Boolean).join(", "), tone: light > 0 ? "bad" : undefined };

@@ -1,7 +1,6 @@
 // The choice between light and dark.
-// @ts-nocheck
 
-import { find, mark } from "./dom.js";
+import { find, mark } from "./html.js";
 
 const COLOURS = "colours";
 

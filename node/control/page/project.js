@@ -1,10 +1,13 @@
 // The project view: the versions that each region serves, and live events.
-// @ts-nocheck
 
-import { each, fill, find, make, mark, write } from "./dom.js";
+import { each, find, h, write } from "./html.js";
 import { begins, isRunning, stageOf, summary } from "./rollout-state.js";
+import { fill } from "./table.js";
 import { answers } from "./verdict.js";
 import { ago, clock, date, person, several } from "./words.js";
+
+/** @import {Cell, Column} from "./table.js" */
+/** @import {Head, Latest, LiveEvent, Member, Versions} from "./types.js" */
 
 /** The number of events that the page keeps. */
 const EVENTS = 200;
@@ -12,9 +15,11 @@ const EVENTS = 200;
 /** More changes would push the regions out of view. */
 const LATEST = 4;
 
-/** `nodes` says where each is; `now_ms` is the node's clock. */
+/** `nodes` says where each is; `now_ms` is the node's clock.
+ * @type {(project: Versions, nodes: Member[], now_ms: number) => void} */
 export function showProject({ name, environments, served }, nodes, now_ms) {
-  const regions = Object.entries(Object.groupBy(nodes, ({ region }) => region));
+  const regions = [...Map.groupBy(nodes, ({ region }) => region)];
+  /** @type {(region: [string, Member[]]) => Column<Head>} */
   const inRegion = ([region, nodes]) => ({
     label: region,
     kind: "right",
@@ -23,13 +28,15 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
       const versions = nodes.map(({ id }) => served[id]?.[environment.name]).filter((version) => version !== undefined);
       const silent = nodes.filter((node) => !answers(node)).map(({ id }) => id);
       const { version, rollout } = environment;
-      const stage = isRunning(rollout) && stageOf(rollout, region);
+      const stage = rollout && isRunning(rollout) && stageOf(rollout, region);
       if (!stage || stage <= rollout.stage) return against(version, versions, silent);
       return { note: `stage ${stage}, ${begins(rollout, stage)}`, ...against(rollout.from_version, versions, silent) };
     },
   });
   const flags = `flags.html?project=${name}`;
+  /** @type {Column<Head>} */
   const rollouts = { label: "Rollout", kind: "wide", of: ({ rollout }) => (rollout ? summary(rollout) : "–") };
+  /** @type {Column<Head>[]} */
   const columns = [
     { label: "Environment", of: ({ name }) => ({ text: name, link: `${flags}&environment=${name}` }) },
     newest(now_ms),
@@ -41,7 +48,8 @@ export function showProject({ name, environments, served }, nodes, now_ms) {
   for (const id of ["versions-project", "events-project"]) write(find(id), name);
 }
 
-/** Compares the versions on a region's nodes with the newest one that it may serve. */
+/** Compares the versions on a region's nodes with the newest one that it may serve.
+ * @type {(newest: number, served: number[], silent: number[]) => Exclude<Cell, string>} */
 function against(newest, served, silent) {
   if (served.length === 0) return { text: "–", note: "no answer", tone: "odd" };
   const oldest = Math.min(...served);
@@ -51,6 +59,7 @@ function against(newest, served, silent) {
   return { text: oldest === 0 ? "–" : String(oldest), note: `behind ${newest}`, tone: "odd" };
 }
 
+/** @type {(now_ms: number) => Column<Head>} */
 function newest(now_ms) {
   return {
     label: "Newest",
@@ -63,44 +72,45 @@ function newest(now_ms) {
   };
 }
 
-/** The newest releases of all projects. */
+/** The newest releases of all projects.
+ * @type {(releases: Latest[], now_ms: number) => void} */
 export function showLatest(releases, now_ms) {
+  /** @type {(release: Latest) => string} */
   const path = ({ project, environment }) => `${project}/${environment}`;
+  /** @param {Latest} release */
   const create = (release) => {
     const { project, environment, version, message } = release;
-    const link = make("a", { href: `activity.html?${new URLSearchParams({ project, environment })}` }, path(release));
-    return make("li", {}, link, make("span", { title: message }, message || `version ${version}`), make("small"));
+    const link = h("a", { href: `activity.html?${new URLSearchParams({ project, environment })}` }, path(release));
+    return h("li", {}, link, h("span", { title: message }, message || `version ${version}`), h("small"));
   };
-  each(find("latest"), releases.slice(0, LATEST), (release) => `${path(release)} ${release.version}`, create, (item, { version, author, time_ms }) => {
-    write(item.lastChild, `version ${version} by ${person(author)}, ${ago(now_ms - time_ms)}`);
+  const keyOf = (/** @type {Latest} */ release) => `${path(release)} ${release.version}`;
+  each(find("latest"), releases.slice(0, LATEST), keyOf, create, (item, { version, author, time_ms }) => {
+    write(item.children[2], `version ${version} by ${person(author)}, ${ago(now_ms - time_ms)}`);
   });
   find("latest-panel").hidden = releases.length === 0;
 }
 
-let events = [];
-let arrived = 0;
-
 export function forgetEvents() {
-  events = [];
+  find("events").replaceChildren();
   showEvents({ events: [], skipped: 0 });
 }
 
-/** Newest first. */
-export function showEvents({ events: came, skipped }) {
-  const gap = skipped > 0 ? [{ key: ++arrived, skipped }] : [];
-  events = [...came.map((event) => ({ key: ++arrived, ...event })).reverse(), ...gap, ...events].slice(0, EVENTS);
-  each(find("events"), events, ({ key }) => key, line, () => {});
-  find("events").hidden = events.length === 0;
-  find("no-events").hidden = events.length > 0;
+/** Newest first.
+ * @type {(news: {events: LiveEvent[], skipped: number}) => void} */
+export function showEvents({ events, skipped }) {
+  /** @type {HTMLElement} */
+  const lines = find("events");
+  if (skipped > 0) lines.prepend(h("li", { class: "gap" }, `${several(skipped, "event")} came too fast to be shown`));
+  lines.prepend(...events.map(line).reverse());
+  for (const old of [...lines.children].slice(EVENTS)) old.remove();
+  lines.hidden = lines.children.length === 0;
+  find("no-events").hidden = !lines.hidden;
 }
 
-function line(event) {
-  if (event.skipped) return make("li", { class: "gap" }, `${several(event.skipped, "event")} came too fast to be shown`);
-  const { time_ms, kind, environment, name, who, detail, node } = event;
-  const time = make("time", { datetime: new Date(time_ms).toISOString(), title: date(time_ms) }, clock(time_ms));
-  const what = make("span", { class: "what" }, make("b", {}, name), environment && ` in ${environment}`, detail && `: ${detail}`);
-  const where = make("span", { class: "who" }, [who, node && `node ${node}`].filter(Boolean).join(", "));
-  const item = make("li", {}, time, make("span", { class: "kind" }, kind), what, where);
-  mark(item, "kind", kind);
-  return item;
+/** @type {(event: LiveEvent) => HTMLElement} */
+function line({ time_ms, kind, environment, name, who, detail, node }) {
+  const time = h("time", { datetime: new Date(time_ms).toISOString(), title: date(time_ms) }, clock(time_ms));
+  const what = h("span", { class: "what" }, h("b", {}, name), environment && ` in ${environment}`, detail && `: ${detail}`);
+  const where = h("span", { class: "who" }, [who, node && `node ${node}`].filter(Boolean).join(", "));
+  return h("li", { "data-kind": kind }, time, h("span", { class: "kind" }, kind), what, where);
 }

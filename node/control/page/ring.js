@@ -1,9 +1,14 @@
 // Draws the regions on a globe, with the leader's links. The table beside it is the text alternative.
-// @ts-nocheck
 
+import { draw } from "./html.js";
 import { answers } from "./verdict.js";
-import { draw } from "./dom.js";
 import { list, span } from "./words.js";
+
+/**
+ * @import {Member} from "./types.js"
+ * @typedef {{x: number, y: number, leads: boolean, votes: boolean, state: string}} Dot
+ * @typedef {{region: string, label: {x: number, y: number, anchor: string}, dots: Dot[], leads: boolean, note: string}} Region
+ */
 
 const RADIUS = 86;
 const NODES_APART = 20;
@@ -12,9 +17,10 @@ const TOP = 132;
 
 let drawn = "";
 
-/** Draws only what has changed. */
+/** Draws only what has changed.
+ * @type {(svg: SVGElement, nodes: Member[], leader?: Member) => void} */
 export function drawRing(svg, nodes, leader) {
-  const regions = Object.entries(Object.groupBy(nodes, ({ region }) => region));
+  const regions = [...Map.groupBy(nodes, ({ region }) => region)];
   const shown = regions.map(([region, nodes], index) => place(region, nodes, leader, index / regions.length));
   const seen = JSON.stringify(shown);
   if (seen === drawn && svg.firstChild) return;
@@ -28,6 +34,7 @@ export function drawRing(svg, nodes, leader) {
   svg.replaceChildren(globe(), ...lines(from, shown), ...shown.flatMap(region));
 }
 
+/** @type {(region: string, nodes: Member[], leader: Member | undefined, turn: number) => Region} */
 function place(region, nodes, leader, turn) {
   // The first one is on top, and the others follow clockwise.
   const angle = 2 * Math.PI * turn - Math.PI / 2;
@@ -47,11 +54,12 @@ function place(region, nodes, leader, turn) {
   const label = {
     x: Math.round(x * (RADIUS + 20)),
     y: Math.round(y * (RADIUS + 24)) - (isMiddle && y < 0 ? 8 : 0),
-    "text-anchor": isMiddle ? "middle" : x > 0 ? "start" : "end",
+    anchor: isMiddle ? "middle" : x > 0 ? "start" : "end",
   };
   return { region, label, dots, leads, note: note(nodes, leader, leads) };
 }
 
+/** @type {(nodes: Member[], leader: Member | undefined, leads: boolean) => string} */
 function note(nodes, leader, leads) {
   if (leads) return "leads";
   if (!nodes.some(answers)) return "no answer";
@@ -63,8 +71,8 @@ function note(nodes, leader, leads) {
 }
 
 function globe() {
-  const meridian = (rx) => draw("ellipse", { rx, ry: RADIUS });
-  const parallel = (y) => {
+  const meridian = (/** @type {number} */ rx) => draw("ellipse", { rx: `${rx}`, ry: `${RADIUS}` });
+  const parallel = (/** @type {number} */ y) => {
     const x = Math.sqrt(RADIUS ** 2 - y ** 2);
     return draw("path", { d: `M${-x} ${y}H${x}` });
   };
@@ -72,22 +80,24 @@ function globe() {
   return draw("g", { class: "globe" }, ...circles, ...[-RADIUS / 2, 0, RADIUS / 2].map(parallel));
 }
 
+/** @type {(from: Dot | undefined, regions: Region[]) => SVGElement[]} */
 function lines(from, regions) {
   if (!from) return [];
   const to = regions.filter(({ leads }) => !leads).flatMap(({ dots }) => dots);
   // Bent towards the middle, as the shortest way over a globe looks.
-  const bend = (dot) => `${(from.x + dot.x) / 4} ${(from.y + dot.y) / 4}`;
+  const bend = (/** @type {Dot} */ dot) => `${(from.x + dot.x) / 4} ${(from.y + dot.y) / 4}`;
   return to.map((dot) => draw("path", { class: `line ${dot.state}`, d: `M${from.x} ${from.y}Q${bend(dot)} ${dot.x} ${dot.y}` }));
 }
 
+/** @type {(region: Region) => SVGElement[]} */
 function region({ region, label, dots, note }) {
   const circles = dots.flatMap((dot) => {
-    const at = { cx: dot.x, cy: dot.y };
-    const halo = dot.leads ? [draw("circle", { ...at, r: 12, class: "halo" })] : [];
+    const at = { cx: `${dot.x}`, cy: `${dot.y}` };
+    const halo = dot.leads ? [draw("circle", { ...at, r: "12", class: "halo" })] : [];
     const kind = `dot ${dot.state}${dot.leads ? " leads" : ""}${dot.votes ? "" : " learns"}`;
     const cross = dot.state === "bad" ? [draw("path", { class: "cross", d: `M${dot.x - 3} ${dot.y - 3}l6 6m0-6l-6 6` })] : [];
-    return [...halo, draw("circle", { ...at, r: 7, class: kind }), ...cross];
+    return [...halo, draw("circle", { ...at, r: "7", class: kind }), ...cross];
   });
-  const name = draw("text", { ...label, class: "name" }, region);
-  return [...circles, name, draw("text", { ...label, y: label.y + 14 }, note)];
+  const at = { x: `${label.x}`, y: `${label.y}`, "text-anchor": label.anchor };
+  return [...circles, draw("text", { ...at, class: "name" }, region), draw("text", { ...at, dy: "14" }, note)];
 }

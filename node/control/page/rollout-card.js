@@ -1,8 +1,7 @@
 // The card of a rollout, with the version that the nodes of each stage have said they serve.
 
 import { withQuery } from "./api.js";
-import { each, mark, write, writeWithCode } from "./dom.js";
-import { h } from "./html.js";
+import { each, h, mark, write, writeWithCode } from "./html.js";
 import { begins, isRunning, regions, summary } from "./rollout-state.js";
 import { showSteps } from "./rollout-steps.js";
 import { count, duration, person, sentence, several } from "./words.js";
@@ -13,13 +12,11 @@ import { count, duration, person, sentence, several } from "./words.js";
 /** Updates the cards in `place`, and leaves the focus where it is.
  * @type {(place: HTMLElement, rollouts: Rollout[], session: Session) => void} */
 export function showRollouts(place, rollouts, session) {
-  const hadFocus = place.contains(document.activeElement);
   const pathOf = (/** @type {Rollout} */ { project, environment }) => `${project}/${environment}`;
-  each(place, rollouts, pathOf, blankCard, (/** @type {HTMLElement} */ card, /** @type {Rollout} */ rollout) => {
+  each(place, rollouts, pathOf, blankCard, (card, rollout) => {
     showCard(card, rollout);
     showSteps(part(card, ".buttons"), rollout, session.at(pathOf(rollout))?.rights);
   });
-  if (hadFocus && document.activeElement === document.body) document.querySelector("main")?.focus();
 }
 
 const blankCard = () =>
@@ -53,9 +50,7 @@ function showCard(card, rollout) {
 
   const item = () => h("li", {}, h("b"), h("progress", { "aria-hidden": "true" }), h("span"), h("small"), h("small"));
   const numbers = isRunning(rollout) ? stages.map((_, index) => index + 1) : [];
-  each(part(card, "ol"), numbers, String, item, (/** @type {HTMLElement} */ item, /** @type {number} */ number) =>
-    showStage(item, rollout, number),
-  );
+  each(part(card, "ol"), numbers, String, item, (item, number) => showStage(item, rollout, number));
 }
 
 /** @type {(item: HTMLElement, rollout: Rollout, number: number) => void} */

@@ -3,8 +3,7 @@
 import { objectsBySwitch } from "./api.js";
 import { commit } from "./commit.js";
 import { confirm } from "./confirm.js";
-import { each, find, withCode, write } from "./dom.js";
-import { button, checkbox, h, redraw } from "./html.js";
+import { button, checkbox, each, find, h, redraw, withCode, write } from "./html.js";
 import { isRunning, regions } from "./rollout-state.js";
 import { sentence, several, stoppedBy } from "./words.js";
 

@@ -2,12 +2,7 @@
 
 import { list, several } from "./words.js";
 
-/**
- * @import {Freshness, Rollout} from "./types.js"
- * @typedef {{id: number, region: string, role: string, is_leader: boolean, healthy: boolean, service: string | null}} Member
- * @typedef {{subject: string, severity: string, seen: string, nodes?: number[]}} Diagnosis
- * @typedef {{status: {nodes: Member[], answered_by: number}, now_ms: number, diagnoses: Diagnosis[], freshness: Freshness}} Cluster
- */
+/** @import {Cluster, Diagnosis, Level, Member, Rollout} from "./types.js" */
 
 /** A node that does not answer has no service.
  * @type {(node: Member) => boolean} */
@@ -51,9 +46,10 @@ export function leadership({ nodes }) {
  * Names the regions that are in trouble, and the leader only if there are none.
  * @param {Cluster} cluster
  * @param {Rollout[]} [rollouts] The running ones. Absent until the node has sent them.
+ * @param {Level[]} [levels] The sums that the page shows.
  * @returns {{text: string, tone?: string}}
  */
-export function verdict({ status: { nodes }, diagnoses, freshness }, rollouts) {
+export function verdict({ status: { nodes }, diagnoses, freshness }, rollouts, levels = []) {
   const { leader, text } = leadership({ nodes });
   if (!leader) return { text, tone: "bad" };
   const problems = diagnoses.filter(isPressing);
@@ -62,6 +58,7 @@ export function verdict({ status: { nodes }, diagnoses, freshness }, rollouts) {
   const held = rollouts?.filter(({ hold }) => hold) ?? [];
   const rejected = diagnoses.filter(({ subject }) => subject === "rejections");
   const heldIn = new Set(held.flatMap((rollout) => currentRegions(rollout, nodes)));
+  const alerting = levels.filter(({ alert }) => alert);
   const parts = [
     problems.length > 0 && located(several(problems.length, "problem"), regionsOf(troubled)),
     held.length > 0 && located(`${several(held.length, "rollout")} held`, list([...heldIn])),
@@ -70,6 +67,10 @@ export function verdict({ status: { nodes }, diagnoses, freshness }, rollouts) {
   ].filter(Boolean);
   if (parts.length > 0) return { text: parts.join(", "), tone: problems.length > 0 ? "bad" : "odd" };
   if (freshness.stale) return { text: "This node is out of date", tone: "bad" };
+  if (alerting.length > 0) {
+    const tone = alerting.some(({ alert }) => alert === "page") ? "bad" : "odd";
+    return { text: `${text}, ${several(alerting.length, "service level is", "service levels are")} at risk`, tone };
+  }
   return { text: rollouts ? `${text}, all is well` : text };
 }
 

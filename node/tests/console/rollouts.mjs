@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 
-export async function testRollouts({ page, cluster, meridian, put, step, inspect, press }) {
+export async function testRollouts({ page, cluster, meridian, newTab, put, step, inspect, press }) {
   step("the front page has the rollout of another project, and later regions do not lag");
   await meridian("project", "create", "till");
   await meridian("rollout", "policy", "set", "careful", "--stages", "ap-south,eu-west", "--bake", "10m", "--guard", "service-level=off");
@@ -63,4 +63,33 @@ export async function testRollouts({ page, cluster, meridian, put, step, inspect
   assert.match(await meridian("audit", "tail"), /abort-rollout.*wrong prices/);
   await page.evaluate(() => sessionStorage.clear());
   await page.goBack();
+
+  step("the address of an aborted rollout says so after the next has begun");
+  await meridian("env", "create", "till/fees");
+  await put("till/fees", "json", '{"v":1}');
+  await meridian("rollout", "use", "till/fees", "careful");
+  await put("till/fees", "json", '{"v":2}');
+  await meridian("rollout", "abort", "till/fees", "--reason", "too high");
+  await put("till/fees", "json", '{"v":3}');
+  for (let stage = 0; stage < 3; stage += 1) await meridian("rollout", "advance", "till/fees", "--reason", "fine");
+  await put("till/fees", "json", '{"v":4}');
+  await meridian("rollout", "abort", "till/fees", "--reason", "also too high");
+  const reader = await newTab();
+  await reader.visit("pending.html?project=till&environment=fees&rollout=2");
+  await reader.sees(/This rollout was aborted by .* in version 3: .*too high/);
+  await reader.inspect("pending-rollout-aborted");
+  // The abort of a later rollout is not this one's.
+  await reader.visit("pending.html?project=till&environment=fees&rollout=4");
+  await reader.sees("This rollout is over");
+
+  step("the headline is not well beside a service level that alerts");
+  await reader.page.route("**/slo", async (route) => {
+    const json = await (await route.fetch()).json();
+    for (const level of json.levels) level.alert = level.slo === "reads" ? "page" : null;
+    await route.fulfill({ json });
+  });
+  await reader.visit("?project=till");
+  await reader.control("heading", /1 service level is at risk/).waitFor();
+  await reader.inspect("front-level");
+  await reader.page.close();
 }

@@ -36,7 +36,8 @@ export async function trialPanel(page, subject) {
     const input = h("input", {
       value: user.get(name),
       list: name === COUNTRY && countryList(),
-      placeholder: EXAMPLES[kind],
+      // The node's sentences use the format's name for the id.
+      placeholder: kind === "id" ? name : EXAMPLES[kind],
       autocomplete: "off",
       spellcheck: "false",
       oninput,

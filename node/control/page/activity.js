@@ -148,9 +148,9 @@ export async function activityPlace({ session, project, address, signal }) {
   const scope = h(
     "p",
     { class: "empty" },
-    "These are the published versions. For approvals, declined requests, settings, ID lists, the steps of rollouts and stops that changed no value, run ",
-    h("code", {}, `meridian audit tail --project ${project.name}`),
-    ".",
+    "These are the published versions. The ",
+    h("a", { href: "../runbooks/audit.md" }, "audit log"),
+    " also has approvals, settings, ID lists, the steps of rollouts, and stops that changed no value.",
   );
   return { view: h("div", {}, h("div", { class: "title" }, h("div", {}, h("h1", {}, "Activity"), scope)), form, results) };
 }

@@ -12,7 +12,7 @@ import { list, span } from "./words.js";
 
 const RADIUS = 86;
 const NODES_APART = 20;
-const WIDTH = 380;
+const WIDTH = 420;
 const TOP = 132;
 
 let drawn = "";

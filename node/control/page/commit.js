@@ -18,7 +18,7 @@ import { sentence } from "./words.js";
  */
 
 /** What a dialog says while it waits. */
-export const SENT = "Waiting for the cluster… Closing this dialog does not cancel the change.";
+export const SENT = "Waiting for the cluster… Closing this dialog does not cancel what has been sent.";
 
 const DOUBTS = "doubts";
 

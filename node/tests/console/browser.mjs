@@ -6,7 +6,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-import { axeFindsNothing, everythingFits } from "./accessibility.mjs";
+import { axeFindsNothing, everythingFits, largeTextFits } from "./accessibility.mjs";
 
 const { chromium } = await import(process.env.DRIVER);
 const run = promisify(execFile);
@@ -90,7 +90,7 @@ export async function start(binary, executablePath, screenshots, { hasElections 
         await page.keyboard.press("Enter");
         if (result) await sees(typeof result === "number" ? `Version ${result} is published` : result);
       },
-      /** Checks accessibility on a dark phone and a light desktop. */
+      /** Checks accessibility on a dark phone and a light desktop, and the layout with large text. */
       async inspect(name) {
         for (const [file, colorScheme, width] of [[`${name}-phone`, "dark", 320], [name, "light", 1280]]) {
           await page.emulateMedia({ colorScheme });
@@ -99,6 +99,7 @@ export async function start(binary, executablePath, screenshots, { hasElections 
           await axeFindsNothing(page);
           await everythingFits(page);
         }
+        await largeTextFits(page, screenshots && `${screenshots}/${name}-large.png`);
       },
     };
   }

@@ -83,10 +83,20 @@ export async function testPending(tools) {
   await approver.sees("is published");
   assert(await someoneGetsTips());
 
-  step("a Withdraw that is confirmed after the sale has begun leaves its end alone");
+  step("a Withdraw that is cancelled while the node is slow is never sent");
   await post("mall/live", { active: { "flag/flash": true }, until_ms: Date.now() + 86_400_000, queue: true }, ona);
   const flash = await openChange(author);
   await author.sees(/After\s*everybody/);
+  await author.press("Withdraw");
+  let release;
+  const stalled = new Promise((resolve) => (release = resolve));
+  await author.page.route(/\/console\/pending\//, (route) => stalled.then(() => route.fallback()));
+  await confirm(author, "Withdraw");
+  await author.page.keyboard.press("Escape");
+  release();
+  await author.sees("Nothing was changed, because you closed");
+
+  step("a Withdraw that is confirmed after the sale has begun leaves its end alone");
   await author.press("Withdraw");
   await meridian("queue", "approve", "mall/live", String(flash));
   await author.page.locator(".queued", { hasText: "waits until" }).waitFor();

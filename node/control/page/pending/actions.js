@@ -33,15 +33,20 @@ export async function detailsOf(environment, { number, ids }) {
 /** @type {(where: Where, action: Action, step: Omit<Step, "send">) => void} */
 function askStep({ project, environment, onDone }, { action, news, result }, step) {
   const queue = () => project.pendingIn(environment.name)?.queue ?? [];
+  /** The leader knows a change only by its number, so a step that it makes between this look and the request goes unnoticed. */
+  async function look() {
+    if (!news) return;
+    await project.poll();
+    if (project.error) throw project.error;
+    const changed = await news(queue());
+    if (changed) throw new Error(`${changed}. Close this dialog, and look at it again`);
+  }
   /** @param {string} reason */
   async function send(reason) {
-    // The leader knows a change only by its number. So a step that it makes between this look and the request goes unnoticed.
-    if (news) {
-      await project.poll();
-      if (project.error) throw project.error;
-      const changed = await news(queue());
-      if (changed) throw new Error(`${changed}. Close this dialog, and look at it again`);
-    }
+    const problem = await look().catch((/** @type {Error} */ error) => error);
+    // Until it is sent, a step has no bar at the top of the page, so it must not outlive its dialog.
+    if (!dialog.open) return toast(`Nothing was changed, because you closed “${step.title}” before the node had answered.`);
+    if (problem) throw problem;
     const bodyOf = (/** @type {string} */ request_id) => JSON.stringify({ action, reason, request_id });
     await commit(environment.route("console/queue"), bodyOf, { what: `Your step “${step.title}”` });
     return async () => {
@@ -50,7 +55,7 @@ function askStep({ project, environment, onDone }, { action, news, result }, ste
       onDone?.();
     };
   }
-  confirm({ ...step, send });
+  const dialog = confirm({ ...step, send });
 }
 
 /** Only the leader knows which changes are closing steps, so the result names those that go on, and the dialog names none.

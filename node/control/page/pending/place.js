@@ -42,15 +42,16 @@ function changeView({ project, signal }, environment, number) {
   const isIt = (/** @type {Queued} */ entry) => entry.number === number;
   /** @param {Queued} [last] */
   function gone(last) {
-    const dropped = project.pendingIn(environment.name)?.dropped.find(isIt);
+    const pending = project.pendingIn(environment.name);
+    const dropped = pending?.dropped.find(isIt);
     const named = (/** @type {Queued} */ { message, by }) => `“${message}” by ${person(by)}`;
     const unknown = `Change ${number} is not in the queue. It was published, or was dropped long ago, or has never existed.`;
     const text = dropped
       ? `${named(dropped)} was dropped on ${moment(dropped.halted_ms ?? dropped.time_ms)}: ${dropped.why}.`
-      : last
+      : last && pending
         ? `${named(last)} is published.`
         : unknown;
-    const rollout = last && !dropped && project.pendingIn(environment.name)?.rollout;
+    const rollout = last && !dropped && pending?.rollout;
     return h(
       "div",
       { class: "panel blank" },

@@ -61,7 +61,7 @@ function replaceView(view) {
   const address = new URLSearchParams(location.search);
   const subject = JSON.stringify(["project", "environment", "id"].map((name) => address.get(name)));
   // Another flag has fields with the same keys, and must not get what the person has typed.
-  if (subject !== shownSubject && isTextField(document.activeElement)) document.activeElement.blur();
+  if (subject !== shownSubject) find("view").querySelector(":is(input, textarea):focus")?.blur();
   shownSubject = subject;
   redraw(find("view"), view);
 }

@@ -172,6 +172,19 @@ async function typing(tools) {
   assert.equal(await control("textbox", "Name").inputValue(), "checkout");
   await page.keyboard.press("Escape");
   await control("link", "first").waitFor();
+
+  step("a view that arrives late leaves the focus in a dialog");
+  await press("New flag");
+  let answer;
+  const answered = new Promise((resolve) => (answer = resolve));
+  await page.route(/role=segment/, (route) => answered.then(() => route.fallback()), { times: 1 });
+  await press("Create flag");
+  await press("Review and publish");
+  await control("textbox", "Reason").pressSequentially("la");
+  answer();
+  await page.locator("#rules").waitFor();
+  await page.keyboard.type("te");
+  assert.equal(await control("textbox", "Reason").inputValue(), "late");
   await page.close();
 }
 

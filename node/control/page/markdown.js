@@ -56,7 +56,8 @@ export function render(text, page) {
  * @type {(line: string, page: string) => HTMLElement} */
 function heading(line, page) {
   const [, marks, text] = HEADING.exec(line) ?? [];
-  const element = h(marks === "#" ? "h1" : marks === "##" ? "h2" : "h3", {}, inline(text, page));
+  // A `bdi` breaks anywhere, which the name of an alert needs on a phone.
+  const element = h(marks === "#" ? "h1" : marks === "##" ? "h2" : "h3", {}, h("bdi", {}, inline(text, page)));
   const words = element.textContent.toLowerCase().replace(/[^\w -]/g, "");
   element.id = words.replaceAll(" ", "-");
   return element;

@@ -71,6 +71,8 @@ async function leftovers(tools) {
   await control("textbox", /^Values?$/).fill("@example.org");
   await press("Review and publish");
   assert.equal(await control("textbox", "Reason").inputValue(), "");
+  await press("Schedule for later", "checkbox", "Space");
+  await inspect("flags-schedule");
 
   step("the dialog of a stop names each flag of a schedule that it drops");
   const switchOn = { defaultVariant: "on" };

@@ -44,7 +44,7 @@ pub(super) fn text(addition: &Addition<'_>, warnings: &[String], left_out: &[Str
             site.id,
             shell_word(&file)
         ));
-    } else if addition.members().iter().all(|node| node.region != site.region.as_str()) {
+    } else if addition.nodes.iter().all(|node| node.region != site.region.as_str()) {
         lines
             .push(format!("If `meridian placement show` lists regions, add {} with `--force`.", site.region));
     }

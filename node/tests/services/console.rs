@@ -64,7 +64,7 @@ async fn console_assets_are_public_and_data_needs_token() {
         assert!(packed.header("content-length").unwrap().parse::<usize>().unwrap() < plain.body.len() / 2);
     }
     // A browser must not keep this version's file under the name of another version's.
-    for path in ["/console/", "/console/dom.js", "/console/files/0123/dom.js"] {
+    for path in ["/console/", "/console/html.js", "/console/files/0123/html.js"] {
         let answer = node.probe(path).await;
         assert_eq!((answer.status, answer.header("cache-control")), (200, Some("no-cache")), "{path}");
     }

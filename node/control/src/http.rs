@@ -2,6 +2,7 @@
 
 mod activity;
 pub mod console;
+mod flag_use;
 mod gateway;
 pub mod objects;
 mod pending;

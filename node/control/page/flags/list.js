@@ -12,8 +12,10 @@ import { underWayNote } from "./rollout.js";
 import { ownerNotice } from "./owner.js";
 import { openReview } from "./review.js";
 import { safeValueNote } from "./safe-value.js";
+import { listOnly, useNote, usesIn, VERDICTS } from "./use.js";
 
 /** @import {Change} from "./changes.js" */
+/** @import {Use} from "./use.js" */
 /** @import {Page, Row} from "../types.js" */
 
 /** More than a large screen shows, and few enough to draw at each key. */
@@ -21,9 +23,6 @@ const ROWS = 50;
 
 /** The most that the node lists at once. */
 const MAX_ROWS = 1_000;
-
-const NO_USE =
-  "It may be in use: some SDKs never report, and others report to other nodes. The command “meridian flag unused” asks all nodes.";
 
 /** @type {Record<string, string>} */
 const NONE_YET = {
@@ -48,7 +47,7 @@ export async function listView(page) {
   const canCreate = Boolean(page.session.abilities(watch.news.format));
   /** @type {Record<string, string>} */
   const filters = Object.fromEntries(
-    ["search", "role", "kind", "target", "enabled", "order"].map((name) => [name, address.get(name) ?? ""]),
+    ["search", "role", "kind", "target", "enabled", "use", "order"].map((name) => [name, address.get(name) ?? ""]),
   );
   const all = tabsOf(watch.news.counts, canCreate);
   const chosen = all.find(({ role, kind }) => role === filters.role && kind === filters.kind) ?? all[0];
@@ -58,6 +57,12 @@ export async function listView(page) {
   /** @type {Row[]} */
   let rows = [];
   let listing = watch.news;
+  /** @type {Map<string, Use>} */
+  let uses = new Map();
+  const loadUses = oneAtATime(async () => {
+    uses = await usesIn(environment);
+    showRows();
+  });
 
   const body = h("tbody", { role: "rowgroup" });
   const head = h("tr", { role: "row" });
@@ -76,7 +81,10 @@ export async function listView(page) {
     try {
       // A search covers all tabs.
       const scope = filters.search ? { role: "", kind: "" } : { role, kind: chosen.kind };
-      listing = await environment.list({ ...filters, ...scope, order: filters.order || "changed", limit });
+      const { use: verdict, ...others } = filters;
+      const asked = { ...others, ...scope, order: filters.order || "changed", limit };
+      if (verdict && (isNews || uses.size === 0)) await loadUses();
+      listing = await (verdict ? listOnly(environment, asked, (id) => uses.get(id)?.verdict === verdict) : environment.list(asked));
     } catch (error) {
       return redraw(problem, failure(error));
     }
@@ -86,7 +94,7 @@ export async function listView(page) {
     const advice = listing.more && limit === MAX_ROWS ? ": search to find the others" : "";
     write(found, listing.more ? `${count(rows.length)} of ${count(listing.total)} results${advice}` : several(rows.length, "result"));
     more.hidden = !listing.more || limit === MAX_ROWS;
-    const isFiltered = ["search", "target", "enabled"].some((name) => filters[name]);
+    const isFiltered = ["search", "target", "enabled", "use"].some((name) => filters[name]);
     const deleted =
       filters.search && h("a", { href: environment.addressIn("activity.html", { flag: filters.search }) }, "Look for a deleted flag");
     redraw(nothing, isFiltered ? "Nothing matches. Try fewer words, or another filter." : NONE_YET[role], deleted);
@@ -112,6 +120,7 @@ export async function listView(page) {
         const state = JSON.stringify([
           row,
           hasKind,
+          uses.get(row.id),
           change && action(change),
           watch.news.regions,
           watch.news.queue,
@@ -120,7 +129,7 @@ export async function listView(page) {
         if (drawn.get(line) === state) return;
         drawn.set(line, state);
         line.toggleAttribute("data-pending", Boolean(change));
-        redraw(line, "digest" in row ? cells(page, row, hasKind) : unpublishedCells(page, row));
+        redraw(line, "digest" in row ? cells(page, row, hasKind, uses.get(row.id)) : unpublishedCells(page, row));
       },
     );
   }
@@ -218,6 +227,7 @@ export async function listView(page) {
           { value: "true", label: "Active" },
           { value: "false", label: "Off or stopped" },
         ]),
+        role === "flag" && choice("use", "Use", "Any use", VERDICTS),
       ),
       table,
       nothing,
@@ -245,6 +255,8 @@ export async function listView(page) {
   showTabs();
   showHead();
   await load();
+  // The list does not wait for it, because a node that is down delays the answer. Only the filter reports a failure.
+  if (role === "flag" && !filters.use) loadUses().catch(() => {});
   return view;
 }
 
@@ -261,8 +273,8 @@ const unpublishedCells = (page, change) => [
   h("td", { role: "cell", class: "empty", colspan: "4" }, "Not published yet"),
 ];
 
-/** @type {(page: Page, row: Row, hasKind: boolean) => HTMLElement[]} */
-function cells(page, row, hasKind) {
+/** @type {(page: Page, row: Row, hasKind: boolean, use?: Use) => HTMLElement[]} */
+function cells(page, row, hasKind, use) {
   const { id, name, role, enabled: active, elsewhere, last_change: last } = row;
   const { environment, watch } = page;
   const change = environment.draft.get(id);
@@ -318,11 +330,7 @@ function cells(page, row, hasKind) {
       pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),
     ),
     h("td", { role: "cell", class: "last" }, last ? [since(last.time_ms), h("small", { title: last.message }, person(last.author))] : "–"),
-    h(
-      "td",
-      { role: "cell", class: "used" },
-      row.last_used_ms ? since(row.last_used_ms) : h("span", { class: "empty", title: NO_USE }, role === "flag" && "unknown"),
-    ),
+    h("td", { role: "cell", class: "used" }, use && useNote(use)),
     h("td", { role: "cell" }, active === null && !differs ? "" : control),
   ];
 }

@@ -24,7 +24,7 @@ use tonic::Status;
 pub use super::gateway::Source;
 
 use super::gateway::{self, CONNECTION_CLOSE, http_status, refused};
-use super::{activity, objects, pending, rollout, settings, sign_in};
+use super::{activity, flag_use, objects, pending, rollout, settings, sign_in};
 use crate::console::{Message, Page};
 
 /// For the listener of the console alone. A browser holds up to six for a moment.
@@ -42,6 +42,7 @@ pub fn routes() -> Router<Source> {
         .merge(activity::routes())
         .merge(objects::routes())
         .merge(pending::routes())
+        .merge(flag_use::routes())
         .merge(rollout::routes())
         .merge(settings::routes())
         .merge(sign_in::routes())

@@ -113,6 +113,7 @@ const MORE_ROUTES: &[(&str, &str)] = &[
     ("admin GET /console/deleted", ""),
     ("admin GET /console/keys/{project}/{environment}", ""),
     ("admin GET /console/pending/{project}", ""),
+    ("admin GET /console/use/{project}/{environment}", ""),
     ("admin POST /console/outcome", ""),
     (
         "admin POST /console/settings",

@@ -4,8 +4,9 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use clap::Args;
+use meridian_api::views::{FlagUse, UseVerdict};
 use meridian_client::Client;
-use meridian_client::proto::admin_v2::{DescribeUseRequest, FlagUse, UseVerdict};
+use meridian_client::proto::admin_v2::DescribeUseRequest;
 use serde::Serialize;
 
 use crate::error::CommandError;
@@ -31,32 +32,12 @@ pub struct Unused {
 #[derive(Serialize)]
 struct Report {
     period_ms: u64,
-    flags: Vec<Flag>,
+    flags: Vec<FlagUse>,
 }
 
-#[derive(Serialize)]
-struct Flag {
-    id: String,
-    verdict: Verdict,
-    why: String,
-    last_used_ms: Option<u64>,
-    /// What it has given everybody throughout the period.
-    only_value: Option<String>,
-}
-
-/// In the order of the table.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
-#[serde(rename_all = "snake_case")]
-enum Verdict {
-    NotSeen,
-    MaybeInPages,
-    NoEvidence,
-    Used,
-}
-
-const COLUMNS: [Column<Flag>; 4] = [
+const COLUMNS: [Column<FlagUse>; 4] = [
     ("FLAG", |flag, _| flag.id.clone()),
-    ("VERDICT", |flag, _| flag.verdict.words().to_owned()),
+    ("VERDICT", |flag, _| words(flag.verdict).to_owned()),
     ("LAST USE", |flag, now_ms| or_empty(flag.last_used_ms.map(|time_ms| age(now_ms, time_ms)))),
     ("WHY", |flag, _| flag.why.clone()),
 ];
@@ -78,7 +59,7 @@ pub(super) async fn run(
             .map_err(|error| CommandError::from(error).hint_if_missing(&at))?;
         request.after = or_empty(page.flags.last().map(|flag| &flag.id));
         has_short_history |= page.has_short_history;
-        flags.extend(page.flags.into_iter().map(Flag::from));
+        flags.extend(page.flags.into_iter().map(FlagUse::from));
         if !page.more {
             break;
         }
@@ -93,31 +74,12 @@ pub(super) async fn run(
     output.show(&Report { period_ms: request.period_ms, flags })
 }
 
-impl Verdict {
-    fn words(self) -> &'static str {
-        match self {
-            Self::NotSeen => "not seen",
-            Self::MaybeInPages => "maybe in pages",
-            Self::NoEvidence => "no evidence",
-            Self::Used => "used",
-        }
-    }
-}
-
-impl From<FlagUse> for Flag {
-    fn from(flag: FlagUse) -> Self {
-        Self {
-            verdict: match flag.verdict() {
-                UseVerdict::Used => Verdict::Used,
-                UseVerdict::NotSeen => Verdict::NotSeen,
-                UseVerdict::MaybeInPages => Verdict::MaybeInPages,
-                _ => Verdict::NoEvidence,
-            },
-            id: flag.id,
-            why: flag.why,
-            last_used_ms: Some(flag.last_used_ms).filter(|time_ms| *time_ms > 0),
-            only_value: Some(flag.only_value).filter(|value| !value.is_empty()),
-        }
+fn words(verdict: UseVerdict) -> &'static str {
+    match verdict {
+        UseVerdict::NotSeen => "not seen",
+        UseVerdict::MaybeInPages => "maybe in pages",
+        UseVerdict::NoEvidence => "no evidence",
+        UseVerdict::Used => "used",
     }
 }
 

@@ -51,6 +51,18 @@ async function leftovers(tools) {
   const key = await environmentWith(tools, "fair/live", { flags: { german, cart: flag(), sale: flag() }, $evaluators: { staff: STAFF } });
   const { page, open, control, press, sees, inspect } = await tools.newTab(await tools.tokenOf("flo", "fair"));
 
+  step("the list is filtered by the verdicts of the command");
+  const { flags } = JSON.parse(await tools.meridian("flag", "unused", "fair/live", "--output", "json"));
+  assert.deepEqual(flags.map(({ verdict }) => verdict), Array(3).fill("no_evidence"));
+  await open("fair/live");
+  await control("table", "Flags").getByTitle(flags[0].why).first().waitFor();
+  await control("combobox", "Use").selectOption("not_seen");
+  await sees("Nothing matches");
+  await control("combobox", "Use").selectOption("no_evidence");
+  await page.reload();
+  await sees("3 results");
+  await inspect("flags-use");
+
   step("a country's code is tried as it is typed, and its name as the code");
   await open("fair/live", { id: "flag/german" });
   for (const [typed, country] of [["DE", "DE"], ["de", "de"], ["Germany", "DE"]]) {
@@ -79,7 +91,7 @@ async function leftovers(tools) {
   await post("fair/live", { merge: { "flag/cart": switchOn, "flag/sale": switchOn }, queue: true, not_before_ms: Date.now() + 3_600_000 });
   await open("fair/live", { id: "flag/cart" });
   await press("Stop for everybody");
-  await sees(/is dropped.*Its change of sale is dropped with it/, page.getByRole("dialog"));
+  await sees(/flag\/cart, flag\/sale, which .* is dropped/, page.getByRole("dialog"));
   await inspect("flags-stop-drops");
   await page.close();
 }

@@ -8,7 +8,7 @@ import { changedLines } from "./lines.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Child} from "../html.js" */
-/** @import {Changed, Finding, Model, Outcome, Pin, Queued} from "../types.js" */
+/** @import {Changed, Finding, Model, Outcome, Pin} from "../types.js" */
 
 /** Keeps the page responsive after a very large edit. */
 const MAX_DIFF_LINES = 5_000;
@@ -111,14 +111,6 @@ export const findingsOf = (findings) =>
       h("li", {}, placeOf(field), sentence(message), !field && path && path !== "$" && [" ", h("code", {}, path)]),
     ),
   );
-
-/** The node's warning about a dropped change names only its first object.
- * @type {(warning: Finding, queue: Queued[]) => Finding} */
-export function withAllDropped(warning, queue) {
-  const dropped = warning.rule === "queue/dropped" && queue.find(({ number }) => warning.message.startsWith(`change ${number} `));
-  const others = dropped ? dropped.ids.filter((id) => id !== warning.path).map(nameOf) : [];
-  return others.length > 0 ? { ...warning, message: `${warning.message}. Its change of ${list(others)} is dropped with it` } : warning;
-}
 
 /** What to do if the node reaches no majority. */
 export const quorumAdvice = () =>

@@ -11,7 +11,7 @@ import { conflictReport, isDecidedByField } from "./conflict.js";
 import { Decision } from "./decision.js";
 import { ownerNotice, textsToCommit } from "./owner.js";
 import { adviceFor } from "./refusals.js";
-import { card, changedCard, findingsOf, logistics, quorumAdvice, refusal, stopWarnings, timing, withAllDropped } from "./report.js";
+import { card, changedCard, findingsOf, logistics, quorumAdvice, refusal, stopWarnings, timing } from "./report.js";
 import { tellResult, unreachedNotice } from "./result.js";
 import { alsoTakenBack } from "./rollout.js";
 import { stopChoice } from "./safe-value.js";
@@ -189,7 +189,7 @@ class Review {
   /** Warnings come first, so that no long list of changes hides them.
    * @type {(outcome: Outcome, newest: Listing) => void} */
   showOutcome(outcome, newest) {
-    const { pins, owner, queue } = newest;
+    const { pins, owner } = newest;
     const { changed, queued, blocks_for_ms, freshness } = outcome;
     this.#queued = queued;
     // Only an admin can skip an approval.
@@ -213,9 +213,7 @@ class Review {
       ),
     );
     const hasTick = cards.some((it) => it.querySelector("[required]"));
-    const warnings = outcome.warnings
-      .filter(({ rule }) => rule !== "objects/merged" && !(hasTick && rule === "pin/ended"))
-      .map((warning) => withAllDropped(warning, queue));
+    const warnings = outcome.warnings.filter(({ rule }) => rule !== "objects/merged" && !(hasTick && rule === "pin/ended"));
     const { notice, folded } = this.changes.every(isStop)
       ? stopWarnings(warnings)
       : {

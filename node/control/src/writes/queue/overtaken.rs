@@ -20,10 +20,14 @@ use super::Numbered;
 use crate::writes::draft::Derived;
 use crate::writes::proposal::{Attempt, Proposal};
 use crate::writes::steps::{Steps, is_whole};
+use crate::writes::wording::and_more;
 use crate::writes::{Author, Effect, Kind, NamedChange, Objection, Route, Timing, WriteError, schemas};
 
 /// The reasons for a whole queue must fit into the facts of one write.
 const MAX_WHY_BYTES: usize = 500;
+
+/// The warning about a dropped change names no more of its objects.
+const MAX_NAMED: usize = 10;
 
 /// What a write has done to a queued change.
 enum Fate {
@@ -338,9 +342,11 @@ fn drop_queued(
         Fate::Lacks(id) => format!("{by} deleted {}, which it needs", Shown(id)),
     };
     let id = change.ids().next().map_or("", |id| id);
+    let named: Vec<_> = change.ids().take(MAX_NAMED).map(|id| Shown(id).to_string()).collect();
     let text = format!(
-        "change {number} of {}, which {} has queued, is dropped, because {why}",
-        Shown(id),
+        "change {number} of {}{}, which {} has queued, is dropped, because {why}",
+        named.join(", "),
+        and_more(change.objects.len() - named.len()),
         change.by
     );
     proposal.receipt.warnings.push(Finding::warning(rule::QUEUE_DROPPED, text).at(id));

@@ -8,13 +8,14 @@ repository=OWNER/REPOSITORY
 from=https://github.com/$repository/releases/latest/download
 to=${HOME:-}/.local/bin
 
+usage="usage: install.sh [--from URL_OR_DIRECTORY] [--to DIRECTORY]"
 fail() { echo "error: $1" >&2 && exit 1; }
 
 fetch() {
     case $from in
         *://*) curl --fail --silent --show-error --location --retry 3 --output "$work/$1" "$from/$1" ;;
         *) cp "$from/$1" "$work" ;;
-    esac || fail "cannot get $from/$1: name the URL or the directory of a release's files with --from"
+    esac || fail "cannot get $from/$1: --from needs a URL or a directory that has a release's $archive and SHA256SUMS"
 }
 
 # This is a function, so that a download which breaks off runs nothing.
@@ -23,7 +24,8 @@ main() {
         case $1:${2:-} in
             --from:?*) from=$2 ;;
             --to:?*) to=$2 ;;
-            *) fail "usage: install.sh [--from URL_OR_DIRECTORY] [--to DIRECTORY]" ;;
+            -h:* | --help:*) echo "$usage" && exit ;;
+            *) fail "$usage" ;;
         esac
         shift 2
     done

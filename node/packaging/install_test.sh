@@ -32,6 +32,7 @@ has two "a pipe does not replace the programs from a URL"
 
 refuses usage --from
 refuses "cannot get" --from "file://$work/missing"
+"$repository/install.sh" --help | grep --quiet "^usage: " || fail "--help does not print the usage"
 refuses "cannot write" --from release --to meridian/bin
 release 'exit 127'
 refuses "glibc 2.28" --from release

@@ -111,16 +111,29 @@ class Launch:
             releases = self.shop.run("flag", "history", self.at, "cart")["releases"][::-1]
             return share(releases[-1]) == 100 and releases
 
-        for old, new in pairwise(until(whole_history, "the last step", despite=(CommandError,))):
+        releases = until(whole_history, "the last step", despite=(CommandError,))
+        # A colleague's lower share ends the ramp, so the next one begins there. A higher share leaves its steps and checks as they are.
+        start = next((index + 1 for index, (old, new) in enumerate(pairwise(releases)) if share(new) < share(old)), len(releases))
+        self.judge_ramp([(share(release), release) for release in releases[:start]])
+        self.judge_ramp([(share(release), release) for release in releases[start:]])
+
+    def judge_ramp(self, history):
+        def seconds(release):
+            return release["time_ms"] / 1000
+
+        for (old_share, old), (new_share, new) in pairwise(history):
             if "colleague" in new["message"]:
                 continue
-            assert share(new) == min(step for step in STEPS if step > share(old)), f"{old} is overwritten by {new}"
+            assert new_share == min(step for step in STEPS if step > old_share), f"{old} is overwritten by {new}"
+            first_share, first = history[0]
+            checked = max(step for step in [first_share, *STEPS] if first_share <= step < new_share)
             # The voters' time may differ a little from this process's.
-            since, end = old["time_ms"] / 1000 - 0.1, new["time_ms"] / 1000 + 0.1
-            baked = since + (BAKE_S if share(old) else 0)
-            passes = [run for run in self.passes if run["share"] == share(old) and baked <= run["began"] <= end]
-            assert passes, f"no check has passed {old}"
-            assert "colleague" not in old["message"] or passes[-1]["ramp_began"] >= since, f"the ramp has overwritten {old}"
+            since, end = next(seconds(release) for share, release in history if share >= checked) - 0.1, seconds(new) + 0.1
+            baked = since + (BAKE_S if checked else 0)
+            passes = [run for run in self.passes if run["share"] == checked and baked <= run["began"] <= end]
+            assert passes, f"no check at {checked} % has passed before {new}"
+            is_new_ramp = passes[-1]["ramp_began"] >= seconds(first) - 0.1
+            assert "colleague" not in first["message"] or is_new_ramp, f"the ramp has overwritten {first}"
 
 
 def test_share_rises_only_after_a_passed_check_through_kills(shop):

@@ -50,6 +50,7 @@ says "is for x86_64, and the voters' m7g.large runs arm64" "AWS does not offer m
 says "have room for 49065 learners and edges" "but nodes are expected at 10.10.64.0/18 in us-east-1b"
 says 'keeps_machine["us-east-1-1"] has lifecycle.prevent_destroy set'
 # Once when may_be_destroyed is switched on, and again when the test destroys the cluster.
+# The second needs the Terraform of CI, because the teardown of 1.15 does not report that refusal.
 kept='keeps_disk["1001"] has lifecycle.prevent_destroy set'
 says "$kept"
 said=${said#*"$kept"}

@@ -60,13 +60,13 @@ export async function ask(path, { body, secret, principal } = {}) {
   throw refusal;
 }
 
-/** All objects of a version whose switch is on, or all whose switch is off.
- * @type {(route: string, version: number, enabled: boolean) => Promise<Row[]>} */
-export async function objectsBySwitch(route, version, enabled) {
+/** All objects that the parameters select. They should name a version, so that the pages fit together.
+ * @type {(route: string, parameters: Parameters) => Promise<Row[]>} */
+export async function allObjects(route, parameters) {
   /** @type {Row[]} */
   const rows = [];
   for (;;) {
-    const { objects, more } = await ask(withQuery(route, { version, enabled: String(enabled), limit: PAGE_SIZE, offset: rows.length }));
+    const { objects, more } = await ask(withQuery(route, { ...parameters, limit: PAGE_SIZE, offset: rows.length }));
     rows.push(...objects);
     if (!more) return rows;
   }

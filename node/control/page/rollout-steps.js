@@ -1,6 +1,6 @@
 // The buttons with which an operator pauses, resumes, advances or aborts a rollout.
 
-import { objectsBySwitch } from "./api.js";
+import { allObjects } from "./api.js";
 import { commit } from "./commit.js";
 import { confirm } from "./confirm.js";
 import { button, checkbox, each, find, h, redraw, withCode, write } from "./html.js";
@@ -63,7 +63,7 @@ export function showSteps(place, rollout, rights) {
  */
 async function liftedStops({ project, environment, newest_version, from_version }) {
   /** @type {(version: number, enabled: boolean) => Promise<Row[]>} */
-  const rows = (version, enabled) => objectsBySwitch(`../objects/${project}/${environment}`, version, enabled);
+  const rows = (version, enabled) => allObjects(`../objects/${project}/${environment}`, { version, enabled: String(enabled) });
   const [off, offBefore] = await Promise.all([rows(newest_version, false), rows(from_version, false)]);
   const before = new Map(offBefore.map((row) => [row.id, row]));
   // A flag that is only off can still reach users, through the default in an application's code.

@@ -1,6 +1,6 @@
 // Tells the person where their changes arrive, as far as the node has said it.
 
-import { objectsBySwitch } from "../api.js";
+import { allObjects } from "../api.js";
 import { toast } from "../dialog.js";
 import { h, write } from "../html.js";
 import { list, sentence, several, stoppedBy } from "../words.js";
@@ -66,7 +66,7 @@ async function stillStopped(environment, changes, { changed, newest_version }) {
     changed.some((it) => it.id === id && !it.switch && (it.before || edit.kind !== "copy"));
   const edited = new Set(changes.filter(isEdit).map(({ id }) => id));
   if (edited.size === 0) return "";
-  const off = await objectsBySwitch(environment.route("objects"), newest_version, false);
+  const off = await allObjects(environment.route("objects"), { version: newest_version, enabled: "false" });
   const [first, ...others] = off.filter(({ id }) => edited.has(id));
   if (!first) return "";
   const which = others.length > 0 ? `${first.name} and ${several(others.length, "other flag")} are` : `${first.name} is`;

@@ -1,6 +1,6 @@
 // Whether applications still use the flags of an environment. The verdicts are those of `meridian flag unused`, from all nodes.
 
-import { ask, withQuery } from "../api.js";
+import { allObjects, ask, withQuery } from "../api.js";
 import { h, since } from "../html.js";
 
 /** @import {Parameters} from "../api.js" */
@@ -11,9 +11,6 @@ import { h, since } from "../html.js";
 
 /** The command's default. */
 const PERIOD_MS = 30 * 86_400_000;
-
-/** The most objects that the node lists at once. */
-const PAGE_SIZE = 1_000;
 
 export const VERDICTS = [
   { value: "not_seen", label: "Not seen in 30 days" },
@@ -36,12 +33,8 @@ export async function usesIn(environment) {
 /** Like `Environment.list`, with only the objects that `keep` chooses. The node cannot filter by use.
  * @type {(environment: Environment, parameters: Parameters & {limit: number}, keep: (id: string) => boolean) => Promise<Listing>} */
 export async function listOnly(environment, parameters, keep) {
-  let page = await environment.list({ ...parameters, limit: PAGE_SIZE });
-  const all = [...page.objects];
-  while (page.more) {
-    page = await environment.list({ ...parameters, version: page.release?.version, limit: PAGE_SIZE, offset: all.length });
-    all.push(...page.objects);
-  }
+  const page = await environment.list(parameters);
+  const all = page.more ? await allObjects(environment.route("objects"), { ...parameters, version: page.release?.version }) : page.objects;
   const kept = all.filter(({ id }) => keep(id));
   return { ...page, objects: kept.slice(0, parameters.limit), total: kept.length, more: kept.length > parameters.limit };
 }

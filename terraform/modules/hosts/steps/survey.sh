@@ -154,9 +154,16 @@ refuse_renamed_block() {
         fail "Terraform replaces machines that this module does not know, so they may have a cluster. $how_to_find." \
             "If they have none, let Terraform destroy them: terraform apply $(recorded '.replaced | map("-target=\(.)" | @sh) | join(" ")')"
     # The state does not say whether Terraform is about to destroy an instance, so the module has to look at such machines.
-    [[ $(recorded '.strangers | length') = 0 || ${#named[@]} != 0 ]] ||
+    [ "$(recorded '.strangers | length')" -le "$(named_that_answered | sort -u | wc -l)" ] ||
         fail "This module does not know $(recorded '.strangers | join(", ")'), which may have a cluster. For one apply, let SSH reach" \
             "these machines, keep their keys in known_hosts, and name them in former_addresses. The module changes none that has no node"
+}
+
+named_that_answered() {
+    local address
+    for address in "${named[@]}"; do
+        if [ -d ".run/at/$address" ] && ! is_among "$address" "${declared[@]}"; then echo "$address"; fi
+    done
 }
 
 # The command after which the state knows no earlier machines.

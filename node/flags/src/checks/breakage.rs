@@ -18,7 +18,12 @@ pub(crate) fn new_faults(old: &Index, new: &Index) -> Vec<Finding> {
         let options = Options { accepted: &Default::default(), id_lists: &[], is_cancelled: &|| false };
         formats::check_with(index.format(), index.document(), options).unwrap_or_default().faults
     };
-    let (known, found) = (faults(old), faults(new));
+    let found = faults(new);
+    // Validating a whole document is a large part of a merged publish, and most have no fault.
+    if found.is_empty() {
+        return Vec::new();
+    }
+    let known = faults(old);
     // A path changes when a rule or a feature moves in its list, so only the number of equal faults tells.
     let mut surplus = HashMap::<&str, isize>::new();
     found.iter().for_each(|fault| *surplus.entry(&fault.message).or_default() += 1);

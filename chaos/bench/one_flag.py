@@ -45,6 +45,12 @@ class Project:
             arrival()
         return {"ms": 1e3 * (process.cpu_seconds() - before) / EDITS_PER_ROUND}
 
+    def cost_of_agent(self, agent: Node, format_name: str) -> Figures:
+        """Opens a new stream, because the agent closes one that leaves its pings unanswered between the rounds."""
+        with Clients() as clients:
+            streams = clients.open(1, partial(STREAMS[format_name], agent, self.name))
+            return self.cost(agent, partial(clients.await_next, streams))
+
 
 def measure(format_name: str, args: argparse.Namespace, results: Results) -> None:
     binaries = {"Meridian": args.binary} | ({"previous": args.previous} if args.previous else {})
@@ -58,11 +64,9 @@ def measure(format_name: str, args: argparse.Namespace, results: Results) -> Non
             )
             agent = stack.enter_context(Node.agent(leader, leader.data_dir.with_name("agent"), key(followed.name)))
             agent.wait_until_ready()
-            clients = stack.enter_context(Clients())
-            streams = clients.open(1, partial(STREAMS[format_name], agent, followed.name))
             costs[f"{name}, leader"] = partial(plain.cost, leader)
             costs[f"{name}, leader with four stops"] = partial(stopped.cost, leader)
-            costs[f"{name}, agent"] = partial(followed.cost, agent, partial(clients.await_next, streams))
+            costs[f"{name}, agent"] = partial(followed.cost_of_agent, agent, format_name)
         seen = {name: times for (name, _), times in in_turns(args.rounds, costs).items()}
     for name, times in seen.items():
         results.row(f"{format_name}, {name}", times, "ms")

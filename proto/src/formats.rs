@@ -65,6 +65,9 @@ pub const LASTING_STOPS_STATE_VERSION: u32 = 10;
 /// The first [`STATE`] whose queued changes outlast edits of their flags, and are not paused when another flag is taken back.
 pub const INSTRUCTIONS_STATE_VERSION: u32 = 10;
 
+/// The first [`STATE`] whose audit records have their people, their change and their reason as fields.
+pub const PARTICULARS_STATE_VERSION: u32 = 10;
+
 /// The bound of a document, as an SDK receives it. gRPC libraries accept 4 MiB per message by default, which leaves
 /// 4,304 bytes for framing and the other fields.
 pub const MAX_DOCUMENT_BYTES: usize = 4_190_000;

@@ -1734,6 +1734,37 @@ pub struct AuditRecord {
     /// Only in a `trim-audit` record: SHA-256 over the hashes of all older records that are kept.
     #[prost(bytes = "bytes", tag = "22")]
     pub seal: ::prost::bytes::Bytes,
+    /// From state version 10 on. Absent if it would be empty.
+    #[prost(message, optional, tag = "23")]
+    pub particulars: ::core::option::Option<AuditParticulars>,
+}
+/// See `model::audit::Particulars`.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AuditParticulars {
+    #[prost(uint64, optional, tag = "1")]
+    pub change: ::core::option::Option<u64>,
+    #[prost(string, tag = "2")]
+    pub author: ::prost::alloc::string::String,
+    #[prost(string, tag = "3")]
+    pub approver: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "4")]
+    pub released_in: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "5")]
+    pub rollout: ::core::option::Option<u64>,
+    #[prost(string, repeated, tag = "6")]
+    pub ids: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "7")]
+    pub stopped: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, repeated, tag = "8")]
+    pub resumed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(string, tag = "9")]
+    pub what: ::prost::alloc::string::String,
+    #[prost(string, tag = "10")]
+    pub reason: ::prost::alloc::string::String,
+    #[prost(bool, tag = "11")]
+    pub releases_queued: bool,
+    #[prost(uint32, tag = "12")]
+    pub object_count: u32,
 }
 /// A refusal that came again after its record. See `model::state::repeats`.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

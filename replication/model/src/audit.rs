@@ -20,8 +20,10 @@ use crate::sequence::Sequence;
 use crate::wire::{self, DecodeError};
 
 mod check;
+mod particulars;
 
 pub use check::{ChainError, Fault, Span, check};
+pub use particulars::Particulars;
 
 /// SHA-256 of the chain up to and including a record.
 pub type Hash = [u8; 32];
@@ -84,7 +86,7 @@ pub mod action {
         REVOKE_OPERATOR = "revoke-operator";
         ROLLBACK = "rollback";
         PASS_CHECK = "pass-check";
-    ROLLOUT_VERDICT = "rollout-verdict";
+        ROLLOUT_VERDICT = "rollout-verdict";
         ROTATE_KEY = "rotate-key";
         ROTATE_OPERATOR = "rotate-operator";
         SET_APPROVALS = "set-approvals";
@@ -137,6 +139,7 @@ pub struct Record {
     pub charged_to: String,
     /// In a trim: the [`seal`] of all older records that are kept.
     pub seal: Option<Hash>,
+    pub particulars: Particulars,
 }
 
 impl Record {
@@ -153,6 +156,7 @@ impl Record {
             subject: truncate(self.subject, bounds::MAX_AUDIT_TEXT_BYTES),
             outcome: truncate(self.outcome, bounds::MAX_AUDIT_TEXT_BYTES),
             detail: truncate(self.detail, bounds::MAX_AUDIT_TEXT_BYTES),
+            particulars: self.particulars.bounded(),
             ..self
         }
     }

@@ -3,12 +3,15 @@
 //! Never reword a text here or in [`Refusal`](crate::outcome::Refusal). The texts are hashed, so nodes with
 //! different wording diverge.
 
+use meridian_proto::formats::PARTICULARS_STATE_VERSION;
+
 use super::expiry::Credential;
 use super::{Changes, State, queue};
-use crate::audit::{self, DONE, Record, action};
+use crate::audit::{self, DONE, Particulars, Record, action};
 use crate::command::{Amendment, Command, Mutation, PendingChange};
 use crate::credential::{Grant, KeyKind, Narrowing, Operator, Role, SdkKey, Targets};
 use crate::deletion::Owner;
+use crate::facts::{Action, Facts};
 use crate::ids::{EnvironmentRef, KeyId, Name, Version};
 use crate::mirror::MirrorChange;
 use crate::outcome::Outcome;
@@ -27,6 +30,16 @@ impl Changes {
         self.consequences.push(at(action, environment, detail));
     }
 
+    pub(super) fn audit_with(
+        &mut self,
+        action: &str,
+        environment: &EnvironmentRef,
+        detail: String,
+        particulars: Particulars,
+    ) {
+        self.consequences.push(Record { particulars, ..at(action, environment, detail) });
+    }
+
     pub(super) fn audit_of(&mut self, action: &str, owner: &Owner, detail: &str) {
         self.consequences.push(of(action, owner, detail));
     }
@@ -35,7 +48,10 @@ impl Changes {
 impl State {
     /// Drafts a command's record before the decision. `None` for ticks, whose expiries get a record each.
     pub(super) fn draft_record(&self, command: &Command) -> Option<Record> {
-        let about = self.about(&command.mutation)?;
+        let mut about = self.about(&command.mutation)?;
+        if let Some((at, facts)) = command.mutation.written_environment().zip(command.facts.as_deref()) {
+            self.add_facts(&mut about.particulars, at, facts);
+        }
         Some(Record {
             time_ms: command.time_ms,
             actor: command.actor.clone(),
@@ -43,6 +59,19 @@ impl State {
             request_id: command.request_id,
             ..about
         })
+    }
+
+    fn add_facts(&self, particulars: &mut Particulars, at: &EnvironmentRef, facts: &Facts) {
+        particulars.releases_queued = !facts.takes.is_empty();
+        for (id, action) in self.directory.actions(at, facts) {
+            match action {
+                Action::Stop => particulars.stopped.push(id),
+                Action::Resume => particulars.resumed.push(id),
+            }
+        }
+        if let Some(stop) = facts.new_pins.iter().find(|pin| pin.stop.is_some()) {
+            particulars.reason.clone_from(&stop.reason);
+        }
     }
 
     pub(super) fn draft_expiry_record(&self, credential: Credential, clock_ms: u64) -> Record {
@@ -89,8 +118,15 @@ impl State {
     /// Completes a record with its outcome and appends it.
     pub(super) fn record(&mut self, mut record: Record, outcome: &Outcome, changes: &mut Changes) {
         if let Outcome::IdListChanged { added, removed, ids, .. } = outcome {
-            record.detail =
-                joined([&format!("{added} added, {removed} removed, {ids} in the list"), &record.detail]);
+            let counts = format!("{added} added, {removed} removed, {ids} in the list");
+            record.detail = joined([&counts, &record.detail]);
+            record.particulars.what = format!("{}: {counts}", record.particulars.what);
+        }
+        // A refusal has changed nothing, and a flood of them should stay small.
+        if self.directory.state_version() < PARTICULARS_STATE_VERSION
+            || matches!(outcome, Outcome::Refused(_))
+        {
+            record.particulars = Particulars::default();
         }
         let after_version = match outcome {
             Outcome::Published { version, .. } => Some(*version),
@@ -222,9 +258,10 @@ impl State {
                 plain(action::SIGN_IN, sign_in.hash.id().to_string(), detail)
             }
             Mutation::SignOut { id } => self.about_operator(action::SIGN_OUT, *id, ""),
-            Mutation::ChangeIdList { list, change } => {
-                at(action::CHANGE_ID_LIST, &list.environment, joined([list.name.as_str(), &change.message]))
-            }
+            Mutation::ChangeIdList { list, change } => Record {
+                particulars: Particulars::of(list.name.as_str(), &change.message),
+                ..at(action::CHANGE_ID_LIST, &list.environment, joined([list.name.as_str(), &change.message]))
+            },
             Mutation::DeleteIdList { list, .. } => {
                 at(action::DELETE_ID_LIST, &list.environment, list.name.as_str())
             }
@@ -326,7 +363,8 @@ impl State {
                         (action::SET_LARGE_DOCUMENTS, if *is_on { "on" } else { "off" }.to_owned())
                     }
                 };
-                at(action, environment, joined([reason, &what]))
+                let particulars = self.about_amendment(environment, amendment, &what, reason);
+                Record { particulars, ..at(action, environment, joined([reason, &what])) }
             }
             Mutation::MovePointer { environment, version, regions } => {
                 let regions: Vec<&str> = regions.iter().map(|region| region.as_str()).collect();
@@ -347,6 +385,24 @@ impl State {
             Mutation::Settle => plain(action::SETTLE, "request".to_owned(), ""),
             Mutation::Note { text } => plain(action::NOTE, "cluster".to_owned(), text.clone()),
         })
+    }
+
+    fn about_amendment(
+        &self,
+        at: &EnvironmentRef,
+        amendment: &Amendment,
+        what: &str,
+        reason: &str,
+    ) -> Particulars {
+        match amendment {
+            Amendment::Enqueue(change) => Particulars::of_queued(self.directory.next_number(at), change),
+            Amendment::Pending(PendingChange::Approve { number, .. })
+                if let Some(change) = self.directory.queued(at, *number) =>
+            {
+                Particulars { reason: reason.to_owned(), ..Particulars::of_queued(*number, change) }
+            }
+            _ => Particulars::of(what, reason),
+        }
     }
 
     fn about_step(
@@ -376,7 +432,12 @@ impl State {
             }
             _ => reason,
         };
-        self.about_release(action, environment, joined([&format!("version {version}"), &what, reason]))
+        let first =
+            self.directory.rollout_of(environment, version).map_or(version, |rollout| rollout.version);
+        Record {
+            particulars: Particulars::of_rollout(first, &what, reason),
+            ..self.about_release(action, environment, joined([&format!("version {version}"), &what, reason]))
+        }
     }
 
     fn about_release(&self, action: &str, environment: &EnvironmentRef, detail: String) -> Record {

@@ -15,6 +15,11 @@ use crate::pin::{Pin, Pinning, evicted, names};
 use crate::row::RowKey;
 
 impl Directory {
+    /// The number of the next pin, queued change or schema.
+    pub(super) fn next_number(&self, at: &EnvironmentRef) -> u64 {
+        self.pinning(at).map_or(0, |pinning| pinning.counter).saturating_add(1)
+    }
+
     /// `None` if the environment has had no write since state version 4.
     pub fn pinning(&self, at: &EnvironmentRef) -> Option<&Pinning> {
         self.pinnings.get(at)
@@ -194,7 +199,7 @@ impl State {
 
     /// The number of a new pin or queued change.
     pub(super) fn next_number(&mut self, at: &EnvironmentRef, changes: &mut Changes) -> u64 {
-        let number = self.directory.pinning(at).map_or(0, |pinning| pinning.counter).saturating_add(1);
+        let number = self.directory.next_number(at);
         self.edit_pinning(at, changes, |pinning| pinning.counter = number);
         number
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use super::audit::joined;
 use super::fleet::By;
 use super::{Changes, Directory, Remembered, State, within};
-use crate::audit::action;
+use crate::audit::{Particulars, action};
 use crate::bounds::MAX_QUEUED_CHANGES;
 use crate::facts::TakenStep;
 use crate::ids::{EnvironmentRef, beginning_of};
@@ -118,7 +118,7 @@ impl State {
         changes: &mut Changes,
     ) {
         let Some(change) = self.directory.queued(at, number).cloned() else { return };
-        audit_end(at, &change, &outcome, changes);
+        audit_end(at, number, &change, &outcome, changes);
         match &outcome {
             Outcome::Refused(Refusal::QueueDropped(why)) if self.directory.has_plans() => {
                 let halt = Halt {
@@ -153,7 +153,7 @@ impl State {
         let Some((change, step)) = change.zip(step) else {
             return self.leave_queue(at, number, outcome.clone(), false, changes);
         };
-        audit_end(at, &change, outcome, changes);
+        audit_end(at, number, &change, outcome, changes);
         // Whoever waits for a flag to go on does not wait for the end of its time.
         if change.plan.ramp.is_none() {
             self.remember_ticket(at, &change, outcome.clone(), changes);
@@ -225,10 +225,11 @@ impl State {
         else {
             return;
         };
-        changes.audit(
+        changes.audit_with(
             action::PAUSE_QUEUE,
             at,
             joined([&format!("queued by {}", change.by), why, &ids(&change)]),
+            Particulars { what: why.to_owned(), ..Particulars::of_queued(number, &change) },
         );
         let halt =
             Halt { why: why.to_owned(), time_ms: self.directory.now_ms(), is_dropped: false, is_automatic };
@@ -268,14 +269,24 @@ pub(super) fn ids(change: &QueuedChange) -> String {
     change.ids().map(|id| &**id).collect::<Vec<_>>().join(", ")
 }
 
-fn audit_end(at: &EnvironmentRef, change: &QueuedChange, outcome: &Outcome, changes: &mut Changes) {
+fn audit_end(
+    at: &EnvironmentRef,
+    number: u64,
+    change: &QueuedChange,
+    outcome: &Outcome,
+    changes: &mut Changes,
+) {
     let queued_by = format!("queued by {}", change.by);
-    match outcome {
-        Outcome::Refused(why) => {
-            changes.audit(action::DROP_QUEUED, at, joined([&queued_by, &why.to_string(), &ids(change)]));
+    let mut particulars = Particulars::of_queued(number, change);
+    if let Outcome::Refused(refusal) = outcome {
+        if let Refusal::QueueDropped(why) = refusal {
+            particulars.what.clone_from(why);
         }
-        Outcome::Done | Outcome::Published { .. } | Outcome::IdListChanged { .. } => {
-            changes.audit(action::RELEASE_QUEUED, at, joined([&queued_by, &ids(change)]));
-        }
+        let detail = joined([&queued_by, &refusal.to_string(), &ids(change)]);
+        return changes.audit_with(action::DROP_QUEUED, at, detail, particulars);
     }
+    if let Outcome::Published { version, .. } = outcome {
+        particulars.released_in = Some(*version);
+    }
+    changes.audit_with(action::RELEASE_QUEUED, at, joined([&queued_by, &ids(change)]), particulars);
 }

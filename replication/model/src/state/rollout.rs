@@ -9,7 +9,7 @@ use super::audit::joined;
 use super::fleet::By;
 use super::publish::{Edit, Lineage};
 use super::{Changes, Directory, State};
-use crate::audit::{action, truncate};
+use crate::audit::{Particulars, action, truncate};
 use crate::bounds::{MAX_AUDIT_TEXT_BYTES, MAX_LOSSES, MAX_ROLLOUT_DIGESTS, MAX_TEXT_BYTES};
 use crate::document::Document;
 use crate::facts::Origin;
@@ -200,7 +200,9 @@ impl State {
         rollout.losses.retain(|loss| !running.is_last_stage() && !running.is_stage_of(loss));
         if rollout.is_last_stage() {
             rollout.state = RolloutState::Done;
-            edit.changes.audit(action::FINISH_ROLLOUT, &edit.at, format!("version {}", rollout.version));
+            let particulars = Particulars::of_rollout(rollout.version, "", "");
+            let detail = format!("version {}", rollout.version);
+            edit.changes.audit_with(action::FINISH_ROLLOUT, &edit.at, detail, particulars);
         } else {
             begin_stage(edit, &mut rollout);
         }
@@ -249,7 +251,8 @@ impl State {
             self.turned(running, RolloutState::Aborted, &edit.by, &reason),
             edit.changes,
         );
-        edit.changes.audit(action::ABORT_ROLLOUT, &edit.at, reason.clone());
+        let particulars = Particulars::of_rollout(running.version, &reason, "");
+        edit.changes.audit_with(action::ABORT_ROLLOUT, &edit.at, reason.clone(), particulars);
         match settled {
             Some(settled) => self.add_document(edit, settled, reason, Lineage::Restores(from.version)),
             None => self.add_copy(edit, &from, reason),
@@ -265,10 +268,11 @@ impl State {
             self.turned(running, RolloutState::Superseded, &edit.by, &reason),
             edit.changes,
         );
-        edit.changes.audit(
+        edit.changes.audit_with(
             action::SUPERSEDE_ROLLOUT,
             &edit.at,
             format!("version {}; {reason}", running.version),
+            Particulars::of_rollout(running.version, &reason, ""),
         );
     }
 
@@ -289,7 +293,13 @@ impl State {
         let running = self.directory.running.clone();
         for (at, baking) in running.iter().filter(|(_, running)| running.state == RolloutState::Baking) {
             self.put_rollout(at, self.turned(baking, RolloutState::Paused, by, REASON), changes);
-            changes.audit(action::PAUSE_ROLLOUT, at, format!("version {}; {REASON}", baking.version));
+            let particulars = Particulars::of_rollout(baking.version, REASON, "");
+            changes.audit_with(
+                action::PAUSE_ROLLOUT,
+                at,
+                format!("version {}; {REASON}", baking.version),
+                particulars,
+            );
         }
     }
 
@@ -343,6 +353,7 @@ fn begin_stage(edit: &mut Edit<'_>, rollout: &mut Rollout) {
         _ => regions.into_iter().map(detail).collect(),
     };
     for detail in details {
-        edit.changes.audit(action::BEGIN_STAGE, &edit.at, detail);
+        let particulars = Particulars::of_rollout(rollout.version, &detail, "");
+        edit.changes.audit_with(action::BEGIN_STAGE, &edit.at, detail, particulars);
     }
 }

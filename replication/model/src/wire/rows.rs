@@ -4,6 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use meridian_proto::documents::Id;
 use meridian_proto::raft as pb;
 use prost::Message as _;
 
@@ -16,7 +17,7 @@ use super::{
     DecodeError, array, format_from_proto, names, quota_from_proto, quota_to_proto, request_id_from_proto,
     request_id_to_proto, role_from_proto, role_to_proto, targets_from_proto,
 };
-use crate::audit::{Head, Link, Record};
+use crate::audit::{Head, Link, Particulars, Record};
 use crate::credential::{Expired, ExpiredCredential, KeyKind, Operator, SdkKey};
 use crate::facts::{Action, Provenance};
 use crate::fleet::{Event, FirstTokens, Placement, TokenPrefix};
@@ -403,8 +404,45 @@ pub(crate) fn encode_record(record: &Record) -> Vec<u8> {
         request_id: request_id_to_proto(record.request_id),
         charged_to: record.charged_to,
         seal: optional_bytes(record.seal),
+        particulars: Some(record.particulars).filter(|it| !it.is_empty()).map(particulars_to_proto),
     }
     .encode_to_vec()
+}
+
+fn particulars_to_proto(particulars: Particulars) -> pb::AuditParticulars {
+    let texts = |ids: Vec<Id>| ids.iter().map(ToString::to_string).collect();
+    pb::AuditParticulars {
+        change: particulars.change,
+        author: particulars.author,
+        approver: particulars.approver,
+        released_in: particulars.released_in,
+        rollout: particulars.rollout,
+        ids: texts(particulars.ids),
+        object_count: particulars.object_count,
+        stopped: texts(particulars.stopped),
+        resumed: texts(particulars.resumed),
+        what: particulars.what,
+        reason: particulars.reason,
+        releases_queued: particulars.releases_queued,
+    }
+}
+
+fn particulars_from_proto(particulars: pb::AuditParticulars) -> Particulars {
+    let ids = |texts: Vec<String>| texts.into_iter().map(Id::from).collect();
+    Particulars {
+        change: particulars.change,
+        author: particulars.author,
+        approver: particulars.approver,
+        released_in: particulars.released_in,
+        rollout: particulars.rollout,
+        ids: ids(particulars.ids),
+        object_count: particulars.object_count,
+        stopped: ids(particulars.stopped),
+        resumed: ids(particulars.resumed),
+        what: particulars.what,
+        reason: particulars.reason,
+        releases_queued: particulars.releases_queued,
+    }
 }
 
 pub(crate) fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
@@ -424,6 +462,7 @@ pub(crate) fn decode_record(bytes: &[u8]) -> Result<Record, DecodeError> {
         detail: record.detail,
         charged_to: record.charged_to,
         seal: optional_array(&record.seal, "seal")?,
+        particulars: record.particulars.map(particulars_from_proto).unwrap_or_default(),
     })
 }
 

@@ -1,10 +1,13 @@
-// Signs in at a certified OpenID Connect provider, in Chromium. The console has a listener of its own, below a path of a proxy.
+// Signs in at a certified OpenID Connect provider, in Chromium. The console has a listener of its own, below a path of a proxy
+// that ends TLS.
 
 import assert from "node:assert/strict";
 import { execFile, spawn } from "node:child_process";
 import { generateKeyPairSync } from "node:crypto";
 import { on, once } from "node:events";
+import { readFileSync } from "node:fs";
 import { createServer, request } from "node:http";
+import { createServer as createTlsServer } from "node:https";
 import { createInterface } from "node:readline";
 import { promisify } from "node:util";
 
@@ -23,10 +26,20 @@ const admin = async (...args) => (await run(binary, args)).stdout;
 const envOf = (user, more) => ({ ...plain, XDG_CONFIG_HOME: `${home}/${user}`, ...more });
 const as = async (env, ...args) => (await run(binary, args, { env })).stdout;
 
-async function listen(handler, host = "127.0.0.1") {
+async function listen(handler) {
   const server = createServer(handler).listen(0, "127.0.0.1");
   await once(server, "listening");
-  return { server, origin: `http://${host}:${server.address().port}` };
+  return { server, origin: `http://localhost:${server.address().port}` };
+}
+
+/** The provider refuses an address with TLS on 127.0.0.1. */
+const CONSOLE_HOST = "127.0.0.2";
+
+async function listenWithTls(handler) {
+  const [key, cert] = ["key", "crt"].map((suffix) => readFileSync(`${home}/proxy.${suffix}`));
+  const server = createTlsServer({ key, cert }, handler).listen(0, CONSOLE_HOST);
+  await once(server, "listening");
+  return { server, origin: `https://${CONSOLE_HOST}:${server.address().port}` };
 }
 
 function stop({ server }) {
@@ -34,7 +47,7 @@ function stop({ server }) {
   server.closeAllConnections();
 }
 
-const proxy = await listen((from, to) => {
+const proxy = await listenWithTls((from, to) => {
   if (!from.url.startsWith("/meridian/")) return to.writeHead(404).end();
   const options = { method: from.method, headers: { ...from.headers, host: "meridian.internal" } };
   const far = request(`http://${consoleAddress}${from.url.slice("/meridian".length)}`, options, (answer) => {
@@ -46,7 +59,7 @@ const proxy = await listen((from, to) => {
 const base = `${proxy.origin}/meridian/`;
 
 // Another host name makes it another site, as a company's provider is.
-const issuer = await listen(undefined, "localhost");
+const issuer = await listen();
 const GROUPS = { ada: ["shop", "staff"], eve: ["<b>guests</b>"] };
 /** Only the user-info endpoint has the claims of eve. */
 const claimsOf = (sub, use) =>
@@ -83,10 +96,10 @@ const browser = await chromium.launch({ executablePath, args });
 const complaints = [];
 
 async function newProfile() {
-  const context = await browser.newContext();
+  const context = await browser.newContext({ ignoreHTTPSErrors: true });
   context.setDefaultTimeout(60_000);
   // The provider's own pages ask for a web font.
-  await context.route((url) => !["127.0.0.1", "localhost"].includes(url.hostname), (route) => route.abort());
+  await context.route((url) => !["127.0.0.1", CONSOLE_HOST, "localhost"].includes(url.hostname), (route) => route.abort());
   context.on("weberror", (error) => complaints.push(error.error().message));
   return context;
 }
@@ -141,10 +154,12 @@ try {
   await sees(page, "Version 2 is published");
   assert.match((await newest()).author, /^ada@example\.com /);
   assert.doesNotMatch(await page.evaluate(() => document.cookie + JSON.stringify([sessionStorage, localStorage])), /signin-/);
+  assert.deepEqual([...new Set((await ada.cookies(`${base}console/`)).map(({ secure }) => secure))], [true]);
 
   step("a link from another site opens in a new tab, and that site can change nothing");
   // It has the console's host, so the browser sends the cookie with its requests.
-  const neighbour = await listen((_, to) => to.setHeader("content-type", "text/html").end(`<a href="${base}">console</a>`));
+  const link = (_, to) => to.setHeader("content-type", "text/html").end(`<a href="${base}">console</a>`);
+  const [neighbour, stranger] = [await listenWithTls(link), await listen(link)];
   const tab = await ada.newPage();
   await tab.goto(neighbour.origin);
   await tab.evaluate(async (url) => {
@@ -153,10 +168,10 @@ try {
     await fetch(url, { ...change, headers: { "meridian-console": "1" } }).catch(() => {});
   }, `${base}objects/shop/live`);
   assert.equal((await newest()).version, 2);
-  await tab.goto(neighbour.origin.replace("127.0.0.1", "localhost"));
+  await tab.goto(stranger.origin);
   await tab.getByRole("link", { name: "console" }).click();
   await sees(tab, "Live from");
-  stop(neighbour);
+  [neighbour, stranger].forEach(stop);
 
   step("a replayed code signs in no other browser, not even with the attempt's cookie");
   const other = await (await newProfile()).newPage();

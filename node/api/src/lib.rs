@@ -1,5 +1,5 @@
-//! What the daemon and the command share: JSON views, calls to issuers of identity tokens, new secrets, and the
-//! queue of their output.
+//! What the daemon and the command share: JSON views, the plan of a ramp, calls to issuers of identity tokens, new
+//! secrets, and the queue of their output.
 //!
 //! This crate is internal: its API may change in any release.
 //!
@@ -9,6 +9,7 @@
 
 pub mod output_queue;
 pub mod provider;
+pub mod ramp;
 pub mod released_texts;
 pub mod rollouts;
 pub mod secret;

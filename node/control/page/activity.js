@@ -1,13 +1,11 @@
 // The place Activity: who changed what and when, in all environments of a project. The search is in the address.
 
-import { ask, withQuery } from "./api.js";
-import { authorship } from "./flags/history.js";
-import { announce, button, environmentTag, failure, h, nameOf, redraw, select } from "./html.js";
-import { count, several } from "./words.js";
+import { activityItem, pendingMark, searchActivity } from "./activity-rows.js";
+import { withQuery } from "./api.js";
+import { announce, button, failure, h, redraw, select } from "./html.js";
+import { several } from "./words.js";
 
-/** @import {Parameters} from "./api.js" */
-/** @import {Session} from "./session.js" */
-/** @import {Activity, ProjectVisit, Shown} from "./types.js" */
+/** @import {ProjectVisit, Shown} from "./types.js" */
 
 const FILTERS = ["environment", "flag", "author", "message", "since", "until"];
 
@@ -18,36 +16,6 @@ const ROWS = 25;
 const TYPING_PAUSE_MS = 200;
 
 const MINUTE_MS = 60_000;
-
-/** @type {(project: string, parameters: Parameters) => Promise<{rows: Activity[], next: string | null}>} */
-export const searchActivity = (project, parameters) => ask(withQuery(`activity/${encodeURIComponent(project)}`, parameters));
-
-/** @type {(session: Session, project: string, row: Activity) => HTMLElement} */
-export function activityItem(session, project, row) {
-  const { objects, descriptions = [], changed_total = 0, previous_version, reason, operator_message } = row;
-  const environment = session.at(`${project}/${row.environment}`);
-  const addressOf = (/** @type {Parameters} */ more) => withQuery("flags.html", { project, environment: row.environment, ...more });
-  const lines = objects.map(({ id, change }, index) => {
-    const restore = { class: "button", href: addressOf({ id, restore: previous_version }), "aria-label": `Restore ${nameOf(id)}` };
-    const link = h("a", { href: addressOf({ id, tab: "history" }) }, h("bdi", {}, descriptions[index]));
-    return h("p", { class: "described" }, link, change === "deleted" && previous_version !== undefined && h("a", restore, "Restore"));
-  });
-  const others = changed_total - objects.length;
-  const why = reason || operator_message;
-  return h(
-    "li",
-    {},
-    h(
-      "div",
-      {},
-      lines.length > 0 ? lines : h("p", { class: "described" }, "A new version of the document"),
-      others > 0 && objects.length > 0 && h("p", { class: "empty" }, `and ${count(others)} more`),
-      why && h("p", {}, h("q", {}, why)),
-      authorship(row),
-    ),
-    h("div", {}, environmentTag(environment ?? { name: row.environment, isProduction: false })),
-  );
-}
 
 /** The local date and time, as fields take them, from an address that has UTC.
  * @param {string} utc */
@@ -69,7 +37,7 @@ export async function activityPlace({ session, project, address, signal }) {
 
   /**
    * Resolves when the node's first page is shown.
-   * @param {string | null} from Null begins at the newest version.
+   * @param {number | null} from Null begins at the newest record.
    * @param {number} wanted The number of rows at which it stops asking.
    */
   async function load(from = null, wanted = ROWS) {
@@ -87,12 +55,10 @@ export async function activityPlace({ session, project, address, signal }) {
     isPaged = wanted > ROWS;
     const older = { tabindex: "-1", "data-key": "older" };
     if (page.next && shown < wanted) {
-      redraw(foot, h("small", older, "Searching older versions…"));
+      redraw(foot, h("small", older, "Searching older changes…"));
       return void load(page.next, wanted);
     }
-    const none = FILTERS.some((name) => filters[name])
-      ? "Nothing matches in the versions that are kept."
-      : "Nothing has been published yet.";
+    const none = FILTERS.some((name) => filters[name]) ? "Nothing matches in the audit log." : "Nothing has happened yet.";
     const end = shown > 0 ? h("small", older, "There are no older changes.") : h("p", { class: "blank" }, none);
     redraw(foot, page.next ? button("Show older changes", () => load(page.next, shown + ROWS), { "data-key": "older" }) : end);
     announce(`${several(shown, "change")}.`);
@@ -135,22 +101,15 @@ export async function activityPlace({ session, project, address, signal }) {
   ];
   const form = h("div", { class: "activity-filters", role: "search" }, fields);
 
-  const versions = () => String(project.news.environments.map(({ version }) => version));
-  let known = versions();
+  const marks = () => project.news.environments.map(pendingMark).join();
+  let known = marks();
   const onNews = () => {
     // Older pages stay, because the person is reading them.
-    if (known !== "" && known !== versions() && !isPaged && !list.matches(":focus-within")) load();
-    known = versions();
+    if (known !== "" && known !== marks() && !isPaged && !list.matches(":focus-within")) load();
+    known = marks();
   };
   project.addEventListener("answer", onNews, { signal });
   await load();
   const results = h("section", { class: "panel flush", "aria-label": "Results" }, list, foot);
-  const scope = h(
-    "p",
-    { class: "empty" },
-    "These are the published versions. The ",
-    h("a", { href: "../runbooks/audit.md" }, "audit log"),
-    " also has approvals, settings, ID lists, the steps of rollouts, and stops that changed no value.",
-  );
-  return { view: h("div", {}, h("div", { class: "title" }, h("div", {}, h("h1", {}, "Activity"), scope)), form, results) };
+  return { view: h("div", {}, h("div", { class: "title" }, h("h1", {}, "Activity")), form, results) };
 }

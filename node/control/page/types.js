@@ -25,6 +25,7 @@
  * @property {string[]} ids
  * @property {string} by
  * @property {boolean} [is_own]
+ * @property {boolean} [is_closing] No pause holds it back.
  * @property {string} message
  * @property {number} time_ms
  * @property {boolean} paused
@@ -189,8 +190,27 @@
 
 /**
  * @typedef {Release & {change: string, action?: string, is_staged?: boolean, operator_message: string, reason?: string, origin?: string, descriptions?: string[], previous_version?: number}} Entry
- * @typedef {Entry & {environment: string, objects: {id: string, change: string}[], changed?: string[], changed_total?: number}} Activity
  * @typedef {{entries: Entry[], next_before: number | null, oldest_version: number}} History
+ */
+
+/**
+ * A record of the audit log.
+ * @typedef {object} Activity
+ * @property {number} time_ms
+ * @property {string} action
+ * @property {string} title Empty for an ordinary publish.
+ * @property {string | null} environment
+ * @property {string} actor
+ * @property {string} author That of the queued change, or else the actor.
+ * @property {string} approver
+ * @property {string} reason
+ * @property {string} what
+ * @property {number | null} change
+ * @property {number | null} rollout
+ * @property {number | null} version
+ * @property {string[]} ids
+ * @property {(Described & {origin: string | null, is_staged: boolean, elsewhere: Described | null}) | null} release
+ * @typedef {{previous_version: number | null, objects: {id: string, change: string, description: string}[], total: number}} Described
  */
 
 /**

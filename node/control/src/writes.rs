@@ -6,7 +6,7 @@
 //!
 //! | module | subject |
 //! |---|---|
-//! | `previews` | what queued changes will do |
+//! | `previews`, `seen` | what queued changes will do, and whether they are still as a person saw them |
 //! | `submit`, `mirror`, `releasing` | the three callers: an operator, a mirror, and the queue when a change is due |
 //! | `pipeline`, `retry` | the attempts of a write, its commit, and what a repeated request is told |
 //! | `prepare` | one attempt: propose, judge, describe |
@@ -66,6 +66,7 @@ mod route;
 mod running;
 mod schedule;
 mod schemas;
+mod seen;
 mod shared;
 mod since;
 mod size;
@@ -92,6 +93,7 @@ pub(crate) use request::{
 };
 pub(crate) use resolve::resolve as resolve_changes;
 pub(crate) use route::Route;
+pub(crate) use seen::QueueStep;
 use shared::Shared;
 pub use shared::Writes;
 pub(crate) use syncs::{Overdue, State as MirrorState, SyncStatus};

@@ -1,4 +1,4 @@
-// The history of a project, across its environments.
+// The audit log of a project, across its environments.
 
 import assert from "node:assert/strict";
 
@@ -24,7 +24,7 @@ export async function testActivity(tools) {
   await sees(newest.descriptions[0], rows.first());
   await inspect("activity");
   await press("Show older changes");
-  await hasRows(58);
+  await hasRows(61);
 
   step("it is searched by author, message, environment and time, and the search is in the address");
   for (const [label, text, count] of [["Author", "VIC", 1], ["Message", "step 2", 11], ["Flag", "cart", 3], ["From, day", "2099-01-01", 0]]) {
@@ -36,7 +36,7 @@ export async function testActivity(tools) {
     await page.getByLabel(label, { exact: true }).fill("");
   }
   await control("combobox", "Environment").selectOption("live");
-  await hasRows(2);
+  await hasRows(3);
   const { time_ms } = JSON.parse(await meridian("history", "books/live", "--output", "json")).releases[0];
   await page.getByLabel("Until, day").fill(await page.evaluate((ms) => new Date(ms).toLocaleDateString("sv"), time_ms));
 

@@ -8,7 +8,7 @@ import { sdkOf } from "./sdks.mjs";
 export async function testPending(tools) {
   const { cluster, evaluate, meridian, newTab, post, step, tokenOf } = tools;
   const sale = flag({ state: "DISABLED", defaultVariant: "on" });
-  const key = await environmentWith(tools, "mall/live", { flags: { pay: flag(), sale, flash: sale, tips: share(5) } });
+  const key = await environmentWith(tools, "mall/live", { flags: { pay: flag(), sale, flash: sale, tips: share(5), gift: flag() } });
   const sdk = sdkOf("flagd", cluster, key, "pay", USERS);
   async function someoneGetsTips() {
     for (const { id } of USERS) if (await evaluate(key, "tips", { targetingKey: id })) return true;
@@ -50,9 +50,19 @@ export async function testPending(tools) {
   await approver.press("Approve");
   await approver.inspect("pending-approve");
   await confirm(approver, "Approve");
-  for (const tab of [author, approver]) await tab.sees(/by ona is published/);
+  for (const tab of [author, approver]) await tab.sees(/by ona was published/);
   await approver.page.locator("#view :focus").waitFor();
   assert(!(await sdk())?.includes(false));
+
+  step("the address keeps the outcome, and Activity names the author and the approver");
+  await author.page.reload();
+  await author.sees(/by ona was published/);
+  await author.inspect("pending-published");
+  await author.visit("activity.html?project=mall&author=pia");
+  await author.sees(/Published from the queue[^]*pay: nobody → everybody[^]*ona, approved by pia/, author.page.locator(".history > li").first());
+  await author.visit("activity.html?project=mall");
+  await author.sees("Approvals switched: on");
+  await author.inspect("activity-queue");
   await author.visit("pending.html?project=mall&environment=live&change=99");
   await author.sees("Change 99 is not in the queue");
 
@@ -74,33 +84,27 @@ export async function testPending(tools) {
   await approver.inspect("pending-resume");
   await meridian("flag", "ramp", "mall/live", "tips", "8", "--now", "--reason", "a test");
   await confirm(approver, "Approve");
-  await approver.sees(/Nothing was changed: a flag of change \d+ has changed meanwhile/);
+  await approver.sees(/Nothing was changed: flag\/tips changed after version \d+/);
   assert(!(await someoneGetsTips()));
   await approver.page.keyboard.press("Escape");
   await approver.sees(/After\s*8 %/);
   await approver.press("Approve");
   await confirm(approver, "Approve");
-  await approver.sees("is published");
+  await approver.sees("was published on");
   assert(await someoneGetsTips());
 
-  step("a Withdraw that is cancelled while the node is slow is never sent");
+  step("a Withdraw that reaches the leader after the sale has begun leaves its end alone");
   await post("mall/live", { active: { "flag/flash": true }, until_ms: Date.now() + 86_400_000, queue: true }, ona);
   const flash = await openChange(author);
   await author.sees(/After\s*everybody/);
   await author.press("Withdraw");
   let release;
   const stalled = new Promise((resolve) => (release = resolve));
-  await author.page.route(/\/console\/pending\//, (route) => stalled.then(() => route.fallback()));
+  await author.page.route(/\/console\/queue\/mall\/live$/, (route) => stalled.then(() => route.fallback()));
   await confirm(author, "Withdraw");
-  await author.page.keyboard.press("Escape");
-  release();
-  await author.sees("Nothing was changed, because you closed");
-
-  step("a Withdraw that is confirmed after the sale has begun leaves its end alone");
-  await author.press("Withdraw");
   await meridian("queue", "approve", "mall/live", String(flash));
   await author.page.locator(".queued", { hasText: "waits until" }).waitFor();
-  await confirm(author, "Withdraw");
+  release();
   await author.sees(`Nothing was changed: change ${flash} has made a step meanwhile`);
   assert.deepEqual((await queue()).map(({ number, steps_done }) => [number, steps_done]), [[flash, 1]]);
   await author.page.keyboard.press("Escape");
@@ -108,9 +112,10 @@ export async function testPending(tools) {
   step("a pause says that the end of the sale goes on, and a removal shows that it takes the end away");
   await author.press("Pause the queue");
   await author.control("textbox", "Reason").fill("a freeze");
+  await author.sees(/No change would wait[^]*still happen on time[^]*flash/, author.page.getByRole("dialog"));
   await author.inspect("pending-pause");
   await confirm(author, "Pause");
-  await author.sees(`Nothing is paused. The pause does not hold back change ${flash}`);
+  await author.sees("is paused, except for closing steps");
   await author.press("Withdraw");
   await author.sees(/It has begun, and users keep what they get now/);
   await author.sees(/Before\s*everybody/, author.page.getByRole("dialog"));
@@ -135,7 +140,17 @@ export async function testPending(tools) {
   await author.publish("Queued. It waits until");
   const times = await author.page.evaluate((all) => all.map((time) => new Date(time).getTime()), [inDays(2), inDays(3)]);
   (await queue())[0].steps.forEach(({ not_before_ms }, index) => assert(Math.abs(not_before_ms - times[index]) <= 120_000));
-  await meridian("flag", "ramp", "mall/live", "tips", "10,50,100", "--bake", "1h", "--require", "errors");
+
+  step("a ramp is started with its bake time and its check");
+  await author.open("mall/live", { id: "flag/tips" });
+  await author.press("Start a ramp");
+  await author.page.getByLabel("Percentages").fill("10, 50 %, 100");
+  await author.page.getByLabel("Check", { exact: true }).fill("errors");
+  await author.inspect("ramp-form");
+  await author.press("Review the ramp");
+  await author.sees("The ramp is 8 % → 10 % → 50 % → 100 %.", author.page.locator(".facts"));
+  await author.inspect("review-ramp");
+  await author.publish("The first step comes when the current 8 % has baked and the check has passed.");
   await approver.visit("pending.html?project=mall");
   await approver.sees("Ramp");
   await approver.sees("Scheduled");
@@ -148,7 +163,7 @@ export async function testPending(tools) {
   await approver.press("Pause the queue");
   await approver.control("textbox", "Reason").fill("a freeze");
   await confirm(approver, "Pause");
-  await approver.sees("2 changes are paused.");
+  await approver.sees("is paused, except for closing steps");
   await approver.sees(/is paused: .*a freeze/);
   assert.deepEqual((await queue()).map(({ paused }) => paused), [true, true]);
   await approver.press("Remove");
@@ -163,11 +178,25 @@ export async function testPending(tools) {
   await post("mall/live", { adjust: { "flag/tips": { allow: { users: ["u-1"] } } }, not_before_ms: Date.now() + 86_400_000, queue: true });
   await meridian("queue", "pause", "mall/live", "--reason", "not yet");
   await confirm(approver, "Resume");
-  await approver.sees("Nothing was changed: the paused changes are no longer");
+  await approver.sees(/Nothing was changed: change \d+ was paused meanwhile/);
   assert.deepEqual((await queue()).map(({ paused }) => paused), [true, true]);
   await approver.page.keyboard.press("Escape");
+  await approver.page.reload();
   await approver.press("Resume the queue");
   await confirm(approver, "Resume");
   await approver.sees("Pause the queue");
+
+  step("a ramp without a check gives all users the flag");
+  await author.open("mall/live", { id: "flag/gift" });
+  await author.press("Start a ramp");
+  await author.page.getByLabel("Percentages").fill("50, 100");
+  await author.page.getByLabel("Each step bakes for").fill("0.1");
+  await author.page.getByLabel("Unit").selectOption("minutes");
+  await author.press(/without a check/, "checkbox", "Space");
+  await author.press("Review the ramp");
+  await author.publish("Queued.");
+  await author.sees("everybody", author.page.locator(".effect"));
+  assert(!(await sdkOf("flagd", cluster, key, "gift", USERS)())?.includes(false));
+  assert.equal(await evaluate(key, "gift"), true);
   for (const { page } of [author, approver]) await page.close();
 }

@@ -27,6 +27,9 @@ export async function testRegions(tools) {
   await page.goto(page.url().replace(/flags\.html.*/, "pending.html?project=globe&environment=live&rollout=2"));
   await sees(/launch was stopped by zoe .*a test/);
   await inspect("pending-rollout-stopped");
+  await page.goto(page.url().replace(/pending\.html.*/, "activity.html?project=globe"));
+  await sees(/launch: stopped, everybody → nobody[^]*had not reached[^]*launch: stopped/, page.locator(".history > li").first());
+  await page.goBack();
   await page.goBack();
   await sees(/^Stopped$/, page.locator(".title"));
   assert.doesNotMatch(await page.locator("#view").innerText(), /only in|other regions/);

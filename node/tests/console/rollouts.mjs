@@ -76,11 +76,11 @@ export async function testRollouts({ page, cluster, meridian, newTab, put, step,
   await meridian("rollout", "abort", "till/fees", "--reason", "also too high");
   const reader = await newTab();
   await reader.visit("pending.html?project=till&environment=fees&rollout=2");
-  await reader.sees(/This rollout was aborted by .* in version 3: .*too high/);
+  await reader.sees(/This rollout was aborted by .*: .*too high/);
   await reader.inspect("pending-rollout-aborted");
   // The abort of a later rollout is not this one's.
   await reader.visit("pending.html?project=till&environment=fees&rollout=4");
-  await reader.sees("This rollout is over");
+  await reader.sees("This rollout finished");
 
   step("the headline is not well beside a service level that alerts");
   await reader.page.route("**/slo", async (route) => {

@@ -12,20 +12,20 @@ use crate::support::{
 };
 
 /// An admin port, and the header with a token.
-struct Port<'a>(&'a str, String);
+pub(crate) struct Port<'a>(&'a str, String);
 
 impl<'a> Port<'a> {
-    fn new(address: &'a str, token: &str) -> Self {
+    pub(crate) fn new(address: &'a str, token: &str) -> Self {
         Self(address, format!("authorization: Bearer {}", token.trim()))
     }
 
     #[track_caller]
-    fn get(&self, path: &str, status: u16) -> Value {
+    pub(crate) fn get(&self, path: &str, status: u16) -> Value {
         expect(http_get_with(self.0, path, &[&self.1]), status)
     }
 
     #[track_caller]
-    fn post(&self, path: &str, body: &str, status: u16) -> Value {
+    pub(crate) fn post(&self, path: &str, body: &str, status: u16) -> Value {
         expect(http_post_with(self.0, path, &[&self.1], body), status)
     }
 }
@@ -137,7 +137,7 @@ fn page_sees_what_a_rollout_carries_and_withdraws_a_queued_change() {
     let number = &pending["environments"][0]["queue"][0]["number"];
     let preview = format!("{queue}?number={number}");
     let queued = port.get(&preview, 200);
-    assert!(queued["diff"].as_str().unwrap().ends_with("-1\n+7\n"), "{queued}");
+    assert!(queued["outcome"]["diff"].as_str().unwrap().ends_with("-1\n+7\n"), "{queued}");
     let withdraw =
         json!({ "action": { "remove": number }, "request_id": "77e55044-10b1-426f-9247-bb680e5fe0c8" });
     for _ in 0..2 {

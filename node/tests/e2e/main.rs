@@ -10,6 +10,7 @@
 #![allow(clippy::unwrap_used)]
 #![allow(clippy::print_stdout)] // measurements, shown with --nocapture
 
+mod activity;
 mod admin_routes;
 mod agent;
 mod approvals;

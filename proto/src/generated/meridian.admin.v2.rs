@@ -1237,7 +1237,7 @@ pub struct GetProgressResponse {
     pub bytes: u64,
 }
 #[non_exhaustive]
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct AmendRequest {
     #[prost(uint32, tag = "1")]
     pub needs: u32,
@@ -1250,6 +1250,10 @@ pub struct AmendRequest {
     /// For the audit log. Required for `remove_pins` and `pause_mirror`.
     #[prost(string, tag = "5")]
     pub reason: ::prost::alloc::string::String,
+    /// For `approve`, `remove_queued` and `resume_queue`. They are refused as `object-conflict` if they would act on anything else
+    /// than the sender has seen. Leaders before revision 6 ignore it.
+    #[prost(message, optional, tag = "6")]
+    pub seen: ::core::option::Option<SeenQueue>,
     /// A name that is not pinned or queued is refused as `unknown-object`.
     #[prost(
         oneof = "amend_request::Amendment",
@@ -1298,6 +1302,26 @@ pub mod amend_request {
         #[prost(message, tag = "40")]
         PassRamp(super::PassRamp),
     }
+}
+#[non_exhaustive]
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SeenQueue {
+    /// The newest version of the environment. An approval is refused if an object of its change has changed since.
+    #[prost(uint64, tag = "1")]
+    pub version: u64,
+    #[prost(message, repeated, tag = "2")]
+    pub changes: ::prost::alloc::vec::Vec<SeenChange>,
+}
+/// These fields of a `QueuedChange`.
+#[non_exhaustive]
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SeenChange {
+    #[prost(uint64, tag = "1")]
+    pub number: u64,
+    #[prost(uint32, tag = "2")]
+    pub steps_done: u32,
+    #[prost(uint64, tag = "3")]
+    pub halted_ms: u64,
 }
 #[non_exhaustive]
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

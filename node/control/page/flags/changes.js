@@ -27,9 +27,12 @@
  * @property {boolean} [active] The new state of the switch.
  * @property {string} [value] The variant or the JSON that a stop gives.
  * @property {boolean} [resume] Ends the flag's stop.
+ * @property {Ramp} [ramp] The node plans its steps.
  * @property {boolean} [isNew] A copy of an object that the destination lacks.
  * @property {string} [format] For the first release of an environment.
  */
+
+/** @typedef {{steps: number[], bake_ms: number, check: string, users: "of_rule" | "everyone_else"}} Ramp */
 
 /** Begins the id of a new Unleash segment. The node numbers those when it stores them, so until then rules refer to it by name. */
 export const UNNUMBERED = "new/";
@@ -47,8 +50,9 @@ export const stopOf = (pins) => pins?.findLast(({ gives }) => gives !== undefine
 
 /** What a change does, in a word or two.
  * @type {(change: Change) => string} */
-export function action({ edit, active, resume, isSent }) {
+export function action({ edit, active, resume, ramp, isSent }) {
   if (isSent) return "Sent";
+  if (ramp) return "To ramp";
   if (resume) return "To resume";
   if (!edit) return active ? "To switch on" : "To stop";
   const words = { rules: "Edited", text: "Edited", create: "New", copy: "Copied", restore: "Restored", delete: "To delete" };
@@ -101,7 +105,7 @@ export function shareOf(typed) {
  * @param {(id: string) => Side | undefined} choice
  */
 export function readings(changes, choice) {
-  const read = changes.filter((change) => !isStop(change) && change.edit?.kind !== "create");
+  const read = changes.filter((change) => !isStop(change) && !change.ramp && change.edit?.kind !== "create");
   return {
     read_in_version: Object.fromEntries(read.map(({ id, version }) => [id, version])),
     keep: Object.fromEntries(read.map(({ id }) => [id, choice(id)])),
@@ -128,7 +132,8 @@ export function requestBody(changes, fields = {}) {
     if (value !== undefined) add("stop_with", key, JSON.stringify(value));
     else if (active !== undefined) add("active", key, String(active));
   }
-  const plain = JSON.stringify({ format: changes.find(({ format }) => format)?.format, ...fields }).slice(1, -1);
+  const [ramp] = changes.flatMap(({ id, ramp }) => (ramp ? { id, ...ramp } : []));
+  const plain = JSON.stringify({ format: changes.find(({ format }) => format)?.format, ramp, ...fields }).slice(1, -1);
   const members = Object.entries(maps).map(([map, entries]) => `"${map}":{${entries.join()}}`);
   return `{${[...members, plain].filter(Boolean).join()}}`;
 }

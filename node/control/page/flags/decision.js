@@ -15,6 +15,7 @@ export class Decision {
   constructor(environment, { changes, isDraft, onChange, onSubmit }) {
     this.environment = environment;
     this.isStop = changes.every(isStop);
+    this.isRamp = changes.some(({ ramp }) => ramp);
     // A stop skips the stages and the queue too, so the page asks for its reason.
     this.now = h("input", { type: "checkbox", checked: this.isStop, onchange: onChange });
     const about = h(
@@ -39,7 +40,7 @@ export class Decision {
       this.times.hidden = !this.times.hidden;
       onChange();
     };
-    const canWait = !changes.some((change) => isStop(change) || change.resume);
+    const canWait = !changes.some((change) => isStop(change) || change.resume || change.ramp);
 
     this.reason = h("input", {
       value: isDraft ? environment.recall("reason") : "",
@@ -68,9 +69,9 @@ export class Decision {
     return this.now.checked;
   }
 
-  /** A stop always goes to all regions, so it has no such choice. */
+  /** A stop always goes to all regions, and a ramp is no emergency, so they have no such choice. */
   offerNow() {
-    this.nowField.hidden = this.isStop || !this.environment.rights.may_override;
+    this.nowField.hidden = this.isStop || this.isRamp || !this.environment.rights.may_override;
   }
 
   /** The fields of the request that say when. */
@@ -91,7 +92,7 @@ export class Decision {
     this.form.hidden = !isReady && this.nowField.hidden && this.times.hidden;
     this.button.disabled = !isReady;
     this.button.formNoValidate = !rights.may_publish;
-    const verb = !this.times.hidden ? "Schedule for" : queued ? "Queue for" : "Publish to";
+    const verb = this.isRamp ? "Start the ramp in" : !this.times.hidden ? "Schedule for" : queued ? "Queue for" : "Publish to";
     const label = queued?.change?.waits_for === "approval" ? "Request approval" : `${verb} ${name}`;
     write(this.button, rights.may_publish ? label : "Sign in to publish");
   }

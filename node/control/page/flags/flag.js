@@ -9,6 +9,7 @@ import { historyTab } from "./history.js";
 import { audience, button, h, icon, nameOf, redraw, showProblems, since, tag } from "../html.js";
 import { isPlainFlag, kindLabel } from "./kinds.js";
 import { ownerNotice } from "./owner.js";
+import { openRampForm } from "./ramp.js";
 import { openReview } from "./review.js";
 import { rulesForm } from "./rules.js";
 import { safeValueNote } from "./safe-value.js";
@@ -108,6 +109,7 @@ function heading(page, subject) {
   const isEnding = Boolean(stopOf(found?.pins)?.ends_with);
   // The next publish can switch on a flag that is only off.
   const canStop = object && object.enabled !== null && (!isStopped || onlyIn !== "" || isEnding);
+  const model = object?.role === "flag" && object.enabled !== false && !isStopped && !change && object.rules;
   const pins = (found?.pins ?? []).map((pin) =>
     h("p", { class: "notice" }, icon("pin"), h("span", {}, h("b", {}, "Pinned "), since(pin.time_ms), ": ", h("bdi", {}, pin.text))),
   );
@@ -137,6 +139,8 @@ function heading(page, subject) {
         change && !change.isSent && button("Discard changes", () => page.environment.setChange(id, null), { "data-key": "switch" }),
         isStopped && button("Resume", () => resume(), { "data-key": "switch" }),
         !isStopped && object?.enabled === false && button("Switch on", () => start(), { "data-key": "switch" }),
+        model &&
+          button("Start a ramp", () => openRampForm(page, subject.object?.rules ?? model, alone(subject, {})[0]), { "data-key": "ramp" }),
         canStop && button([icon("stop"), label], () => stop(), { class: "danger", "data-key": "switch" }),
       ),
     ),

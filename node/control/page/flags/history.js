@@ -28,7 +28,7 @@ const CHANGES = {
 };
 
 /** @type {Record<string, string>} */
-const ORIGINS = {
+export const ORIGINS = {
   publish: "by a whole publish",
   apply: "from git",
   queue: "from the queue",
@@ -40,7 +40,7 @@ const ORIGINS = {
 
 /** Who has made a version, when and how.
  * @param {Entry} entry */
-export function authorship({ author, time_ms, version, origin = "", is_staged }) {
+function authorship({ author, time_ms, version, origin = "", is_staged }) {
   const how = [ORIGINS[origin] && `, ${ORIGINS[origin]}`, is_staged && ", which began a staged rollout"];
   return h("small", {}, h("b", {}, person(author)), ` · ${moment(time_ms)} · version ${version}`, how);
 }

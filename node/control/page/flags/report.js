@@ -1,14 +1,14 @@
 // The contents of the review: what users get before and after, a refusal, or a conflict.
 
 import { count, duration, list, person, sentence, several } from "../words.js";
-import { waitsFor } from "../pending/state.js";
+import { rampPlan, waitsFor } from "../pending/state.js";
 import { action } from "./changes.js";
 import { checkbox, h, moment, nameOf, since, tag } from "../html.js";
 import { changedLines } from "./lines.js";
 
 /** @import {Change} from "./changes.js" */
 /** @import {Child} from "../html.js" */
-/** @import {Changed, Finding, Model, Outcome, Pin} from "../types.js" */
+/** @import {Changed, Finding, Model, Outcome, Pin, Queued} from "../types.js" */
 
 /** Keeps the page responsive after a very large edit. */
 const MAX_DIFF_LINES = 5_000;
@@ -21,11 +21,18 @@ const MAX_DESCRIBED_DEPENDENTS = 10;
 export const isPartial = ({ changed, warnings }) =>
   warnings.some(({ rule }) => rule === "stop/waits") || changed.some(({ after, elsewhere }) => elsewhere && elsewhere.after !== after);
 
+/** @type {(ramp: NonNullable<Queued["ramp"]>) => string} */
+function firstStep({ shares: [now], check }) {
+  const waits = [now > 0 && `the current ${now} % has baked`, check && "the check has passed"].filter((it) => typeof it === "string");
+  return `The first step comes when ${list(waits) || "no rollout runs"}.`;
+}
+
 /** When users get a change.
  * @type {(outcome: Outcome) => string} */
 export function timing(outcome) {
   const { blocks_for_ms, rollout, queued, freshness } = outcome;
   if (freshness?.stale) return "Unknown. It can be published only if a majority of the voters still reach each other.";
+  if (queued?.change?.ramp && queued.change.waits_for !== "approval") return firstStep(queued.change.ramp);
   if (queued?.change && queued.change.waits_for !== "rollout") return `It ${waitsFor(queued.change)}.`;
   if (queued) {
     const begins = queued.begins_in_ms ? `, in ${duration(queued.begins_in_ms)} at the earliest` : "";
@@ -64,7 +71,7 @@ export const card = (name, marks, tool, ...content) =>
  * @param {{tool: Child, choice: Child, isStopped: boolean}} parts
  */
 export function changedCard(changed, change, pins, { tool, choice, isStopped }) {
-  const { id, effect, description, before, after, elsewhere, switch: flip, dependents, dependents_total: total } = changed;
+  const { id, effect, description, before, after, elsewhere, switch: flip } = changed;
   const stop = flip === "on" && !change?.resume && pins.find((pin) => pin.id === id && pin.cause === "off");
   const isDeleted = change?.edit?.kind === "delete";
   const marks = [
@@ -73,7 +80,6 @@ export function changedCard(changed, change, pins, { tool, choice, isStopped }) 
     flip === "on" && tag("Switches it ON", "odd"),
     isStopped ? tag("Stopped", "bad") : flip === "off" && !isDeleted && tag("Off", "bad"),
   ];
-  const reached = dependents.map(nameOf).join(", ") + (total > dependents.length ? `, and ${count(total - dependents.length)} more` : "");
   // The browser refuses to submit the form without this tick.
   const tick =
     stop &&
@@ -96,11 +102,23 @@ export function changedCard(changed, change, pins, { tool, choice, isStopped }) 
     elsewhere && h("b", {}, "In the other regions"),
     elsewhere && beforeAndAfter(elsewhere.before || "does not exist", elsewhere.after || "does not exist"),
     change?.edit && "note" in change.edit && change.edit.note && h("small", { class: "odd" }, change.edit.note),
-    total > MAX_DESCRIBED_DEPENDENTS &&
-      h("details", {}, h("summary", {}, `This also changes ${several(total, "flag")}`), h("p", {}, reached)),
+    dependentsOf(changed),
     tick && h("div", { class: "notice" }, tick),
   );
 }
+
+/** @type {(changed: Changed) => HTMLElement | false} */
+export function dependentsOf({ dependents, dependents_total: total }) {
+  const reached = dependents.map(nameOf).join(", ") + (total > dependents.length ? `, and ${count(total - dependents.length)} more` : "");
+  return (
+    total > MAX_DESCRIBED_DEPENDENTS &&
+    h("details", {}, h("summary", {}, `This also changes ${several(total, "flag")}`), h("p", {}, reached))
+  );
+}
+
+/** @type {(warnings: Finding[]) => HTMLElement | false} */
+export const warningsNotice = (warnings) =>
+  warnings.length > 0 && h("div", { class: "notice" }, h("b", {}, several(warnings.length, "warning")), findingsOf(warnings));
 
 /** @type {(findings: Finding[]) => HTMLElement} */
 export const findingsOf = (findings) =>
@@ -157,23 +175,29 @@ function isTold({ before, after }, change) {
   return edit.kind === "rules" && Boolean(base?.rules && rest(base.rules) === rest(edit.model));
 }
 
-/** @type {(outcome: Outcome, changes: Change[]) => HTMLElement[]} */
-export function logistics(outcome, changes) {
-  const open = !outcome.changed.every((it) =>
+/** @type {(outcome: Outcome, changes: Change[]) => boolean} */
+export const areTold = ({ changed }, changes) =>
+  changed.every((it) =>
     isTold(
       it,
       changes.find(({ id }) => id === it.id),
     ),
   );
+
+/** `open` unfolds the difference in JSON.
+ * @type {(outcome: Outcome, open: boolean, when?: string) => HTMLElement[]} */
+export function logistics(outcome, open, when = "When") {
+  const entry = outcome.queued?.change;
   const readers = outcome.targets.map(({ name, keys }) => `${name || "applications that read all flags"} (${several(keys, "SDK key")})`);
-  const ends = outcome.queued?.change?.steps[1]?.not_before_ms;
+  const ends = entry?.steps[1]?.not_before_ms;
   const lines = outcome.diff.trimEnd().split("\n");
   return [
     h(
       "dl",
       { class: "facts" },
-      h("dt", {}, "When"),
+      h("dt", {}, when),
       h("dd", {}, timing(outcome)),
+      entry?.ramp ? [h("dt", {}, "Steps"), h("dd", {}, rampPlan(entry))] : null,
       ends ? [h("dt", {}, "Off again"), h("dd", {}, moment(ends))] : null,
       h("dt", {}, "Read by"),
       h("dd", {}, list(readers) || "No SDK key reads it."),

@@ -11,7 +11,18 @@ import { conflictReport, isDecidedByField } from "./conflict.js";
 import { Decision } from "./decision.js";
 import { ownerNotice, textsToCommit } from "./owner.js";
 import { adviceFor } from "./refusals.js";
-import { card, changedCard, findingsOf, logistics, quorumAdvice, refusal, stopWarnings, timing } from "./report.js";
+import {
+  areTold,
+  card,
+  changedCard,
+  findingsOf,
+  logistics,
+  quorumAdvice,
+  refusal,
+  stopWarnings,
+  timing,
+  warningsNotice,
+} from "./report.js";
 import { tellResult, unreachedNotice } from "./result.js";
 import { alsoTakenBack } from "./rollout.js";
 import { stopChoice } from "./safe-value.js";
@@ -214,13 +225,7 @@ class Review {
     );
     const hasTick = cards.some((it) => it.querySelector("[required]"));
     const warnings = outcome.warnings.filter(({ rule }) => rule !== "objects/merged" && !(hasTick && rule === "pin/ended"));
-    const { notice, folded } = this.changes.every(isStop)
-      ? stopWarnings(warnings)
-      : {
-          notice:
-            warnings.length > 0 && h("div", { class: "notice" }, h("b", {}, several(warnings.length, "warning")), findingsOf(warnings)),
-          folded: null,
-        };
+    const { notice, folded } = this.changes.every(isStop) ? stopWarnings(warnings) : { notice: warningsNotice(warnings), folded: null };
     const edited = changed.filter(({ id }) => this.changes.some((change) => change.id === id && !isStop(change) && !change.resume));
     this.show(
       [
@@ -231,7 +236,7 @@ class Review {
         notice,
         h("ul", { class: "stack" }, cards, idleCards),
         owner === "git" && textsToCommit(edited),
-        changed.length > 0 && logistics(outcome, this.changes),
+        changed.length > 0 && logistics(outcome, !areTold(outcome, this.changes)),
         folded,
       ],
       true,

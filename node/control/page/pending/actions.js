@@ -4,22 +4,25 @@ import { ask, withQuery } from "../api.js";
 import { commit } from "../commit.js";
 import { confirm } from "../confirm.js";
 import { toast } from "../dialog.js";
+import { warningsNotice } from "../flags/report.js";
 import { button, h } from "../html.js";
-import { list, person, several } from "../words.js";
-import { rampPlan, stepList, stopNotices } from "./steps.js";
+import { person } from "../words.js";
+import { rampPlan } from "./state.js";
+import { stepList, stopNotices } from "./steps.js";
 
 /** @import {Step} from "../confirm.js" */
 /** @import {Environment} from "../flags/environment.js" */
 /** @import {ProjectWatch} from "../project-watch.js" */
-/** @import {Pin, Queued} from "../types.js" */
+/** @import {Outcome, Pin, Queued, Refusal} from "../types.js" */
 /** @typedef {{project: ProjectWatch, environment: Environment, onDone?: () => void}} Where */
-/** @typedef {{steps: Queued["steps"], diff: string, pins: Pin[]}} Details */
+/** @typedef {{version: number, steps: Queued["steps"], outcome: Outcome, pins: Pin[]}} Details */
 
 /**
  * @typedef {object} Action
  * @property {object | string} action As the node takes it.
- * @property {(queue: Queued[]) => Promise<string | false> | string | false} [news] What has changed since the dialog was opened.
- * @property {(queue: Queued[]) => string} result Describes the queue afterwards.
+ * @property {Queued[]} seen The changes that the dialog shows. The leader refuses the step if they have moved on.
+ * @property {number} [version] The version on which their steps are described.
+ * @property {string} result
  */
 
 /** What the steps of a change would do now, and the pins of its objects.
@@ -30,76 +33,76 @@ export async function detailsOf(environment, { number, ids }) {
   return { ...described, pins: pins.filter(({ id }) => ids.includes(id)) };
 }
 
+/** @type {(where: Where) => Queued[]} */
+const queueOf = ({ project, environment }) => project.pendingIn(environment.name)?.queue ?? [];
+
+/** @type {(entries: Queued[]) => HTMLElement} */
+const entryList = (entries) =>
+  h(
+    "ul",
+    { class: "listed" },
+    entries.map(({ message, by }) => h("li", {}, h("bdi", {}, message), h("small", {}, ` by ${person(by)}`))),
+  );
+
 /** @type {(where: Where, action: Action, step: Omit<Step, "send">) => void} */
-function askStep({ project, environment, onDone }, { action, news, result }, step) {
-  const queue = () => project.pendingIn(environment.name)?.queue ?? [];
-  /** The leader knows a change only by its number, so a step that it makes between this look and the request goes unnoticed. */
-  async function look() {
-    if (!news) return;
-    await project.poll();
-    if (project.error) throw project.error;
-    const changed = await news(queue());
-    if (changed) throw new Error(`${changed}. Close this dialog, and look at it again`);
-  }
+function askStep({ project, environment, onDone }, { action, seen, version = 0, result }, step) {
+  const changes = seen.map(({ number, steps_done, halted_ms }) => ({ number, steps_done, halted_ms }));
   /** @param {string} reason */
   async function send(reason) {
-    const problem = await look().catch((/** @type {Error} */ error) => error);
-    // Until it is sent, a step has no bar at the top of the page, so it must not outlive its dialog.
-    if (!dialog.open) return toast(`Nothing was changed, because you closed “${step.title}” before the node had answered.`);
-    if (problem) throw problem;
-    const bodyOf = (/** @type {string} */ request_id) => JSON.stringify({ action, reason, request_id });
-    await commit(environment.route("console/queue"), bodyOf, { what: `Your step “${step.title}”` });
+    const bodyOf = (/** @type {string} */ request_id) => JSON.stringify({ action, reason, request_id, seen: { version, changes } });
+    await commit(environment.route("console/queue"), bodyOf, { what: `Your step “${step.title}”` }).catch(
+      (/** @type {Refusal} */ error) => {
+        if (error.reason === "object-conflict") error.fact = `${error.fact ?? error.message}. Close this dialog, and look at it again`;
+        throw error;
+      },
+    );
     return async () => {
       await project.poll();
-      toast(project.error ? "The cluster has accepted your step." : result(queue()));
+      toast(result);
       onDone?.();
     };
   }
-  const dialog = confirm({ ...step, send });
+  confirm({ ...step, send });
 }
 
-/** Only the leader knows which changes are closing steps, so the result names those that go on, and the dialog names none.
+/** A pause is never refused, because it is the safe step.
  * @param {Where} where */
 export function pauseButton(where) {
-  /** @param {Queued[]} queue */
-  function result(queue) {
-    const others = queue.filter(({ paused }) => !paused).map(({ number, message }) => `change ${number} (“${message}”)`);
-    const count = queue.length - others.length;
-    const paused = count > 0 ? `${several(count, "change is", "changes are")} paused.` : "Nothing is paused.";
-    return others.length > 0 ? `${paused} The pause does not hold back ${list(others)}.` : paused;
-  }
-  const step = {
-    title: `Pause the queue of ${where.environment.path}`,
-    label: "Pause",
-    effect:
-      "The changes that are in the queue now wait until someone resumes it. " +
-      "The end of a sale and a scheduled switch-off still happen on time, and changes that are queued later are not paused.",
+  const onclick = () => {
+    const running = queueOf(where).filter(({ paused }) => !paused);
+    const [closing, held] = [true, false].map((wanted) => running.filter(({ is_closing }) => is_closing === wanted));
+    askStep(
+      where,
+      { action: "pause", seen: [], result: `The queue of ${where.environment.name} is paused, except for closing steps.` },
+      {
+        title: `Pause the queue of ${where.environment.path}`,
+        label: "Pause",
+        effect: held.length > 0 ? "These changes wait until someone resumes the queue:" : "No change would wait.",
+        content: [
+          held.length > 0 && entryList(held),
+          closing.length > 0 && [h("p", {}, "These end a sale or switch a flag off, and still happen on time:"), entryList(closing)],
+          h("p", { class: "empty" }, "Changes that are queued later are not paused."),
+        ],
+        reason: "required",
+      },
+    );
   };
-  return button("Pause the queue", () => askStep(where, { action: "pause", result }, { ...step, reason: "required" }), {
-    "data-key": "pause queue",
-  });
+  return button("Pause the queue", onclick, { "data-key": "pause queue" });
 }
 
 /** @param {Where} where */
 export function resumeButton(where) {
-  const { project, environment } = where;
-  const pausedOf = (/** @type {Queued[]} */ queue) => queue.filter(({ paused }) => paused);
-  const mark = (/** @type {Queued[]} */ queue) => JSON.stringify(pausedOf(queue).map(({ number, why }) => [number, why]));
+  const { name, path } = where.environment;
   const onclick = () => {
-    const seen = project.pendingIn(environment.name)?.queue ?? [];
-    const items = pausedOf(seen).map(({ message, by }) => h("li", {}, h("bdi", {}, message), h("small", {}, ` by ${person(by)}`)));
+    const seen = queueOf(where).filter(({ paused }) => paused);
     askStep(
       where,
+      { action: "resume", seen, result: `The queue of ${name} continues.` },
       {
-        action: "resume",
-        news: (queue) => mark(queue) !== mark(seen) && "the paused changes are no longer the ones in this list",
-        result: () => `The queue of ${environment.name} continues.`,
-      },
-      {
-        title: `Resume the queue of ${environment.path}`,
+        title: `Resume the queue of ${path}`,
         label: "Resume",
         effect: "These changes continue, and those that are due begin now:",
-        content: [h("ul", { class: "listed" }, items)],
+        content: [entryList(seen)],
       },
     );
   };
@@ -110,15 +113,11 @@ export function resumeButton(where) {
 export function removeButton(where, entry, details) {
   const { number, message, is_own, waits_for, steps_done } = entry;
   const label = is_own ? "Withdraw" : waits_for === "approval" ? "Decline" : "Remove";
-  /** Once a sale has begun, its number names its end.
-   * @param {Queued[]} queue */
-  const news = (queue) =>
-    queue.some((it) => it.number === number && it.steps_done !== steps_done) && `change ${number} has made a step meanwhile`;
   const begun = steps_done > 0 ? "It has begun, and users keep what they get now. " : "";
   const onclick = () =>
     askStep(
       where,
-      { action: { remove: number }, news, result: () => `Change ${number} is removed.` },
+      { action: { remove: number }, seen: [entry], result: `Change ${number} is removed.` },
       {
         title: `${label} change ${number} of ${where.environment.path}`,
         label,
@@ -132,20 +131,17 @@ export function removeButton(where, entry, details) {
 }
 
 /** @type {(where: Where, entry: Queued, details: Details) => HTMLElement} */
-export function approveButton(where, entry, { steps, pins }) {
+export function approveButton(where, entry, { version, steps, outcome, pins }) {
   const { number, ids, by, overrides } = entry;
-  const mark = (/** @type {Omit<Details, "diff">} */ { steps, pins }) => JSON.stringify([steps, pins.map(({ version }) => version)]);
-  const news = async () =>
-    mark(await detailsOf(where.environment, entry)) !== mark({ steps, pins }) && `a flag of change ${number} has changed meanwhile`;
   const onclick = () =>
     askStep(
       where,
-      { action: { approve: number }, news, result: () => `Change ${number} is approved.` },
+      { action: { approve: number }, seen: [entry], version, result: `Change ${number} is approved.` },
       {
         title: `Approve change ${number} of ${where.environment.path}`,
         label: "Approve",
         effect: `You approve all steps and times of this change by ${person(by)}.${overrides && ` It ${overrides}.`} ${rampPlan(entry)}`,
-        content: [stopNotices(pins, ids), stepList(entry, steps)],
+        content: [stopNotices(pins, ids), warningsNotice(outcome.warnings), stepList(entry, steps)],
       },
     );
   return button("Approve", onclick, { class: "main", "data-key": "approve" });

@@ -1,38 +1,37 @@
 // The card of a queued change, which follows the change until it leaves the queue.
 
-import { difference } from "../flags/report.js";
+import { dependentsOf, logistics, warningsNotice } from "../flags/report.js";
 import { failure, h, oneAtATime, redraw, since } from "../html.js";
 import { person, sentence } from "../words.js";
 import { approveButton, detailsOf, pauseButton, removeButton, resumeButton } from "./actions.js";
-import { kindTag, waitsFor } from "./state.js";
-import { rampPlan, stepList, stopNotices } from "./steps.js";
+import { kindTag, rampPlan, waitsFor } from "./state.js";
+import { stepList, stopNotices } from "./steps.js";
 
 /** @import {Queued, Refusal} from "../types.js" */
 /** @import {Details, Where} from "./actions.js" */
 
 /**
- * An element that has the card of the entry that `choose` finds, or else what `otherwise` gives.
+ * An element that has the card of the entry that `choose` finds, or else `otherwise`.
  * @param {Where} where
  * @param {AbortSignal} signal
  * @param {(entry: Queued) => boolean} choose
- * @param {(last?: Queued) => HTMLElement} [otherwise] Gets the entry that has left the queue while the page was open.
+ * @param {HTMLElement} [otherwise]
  */
 export function followedEntry(where, signal, choose, otherwise) {
   const { project, environment } = where;
   const place = h("div", { class: "queued-place" });
   let drawn = "";
-  /** @type {Queued | undefined} */
-  let last;
+  let shownNumber = 0;
   const show = oneAtATime(async () => {
     const pending = project.pendingIn(environment.name);
     const entry = pending?.queue.find(choose);
     // Each version can change what the steps do.
-    const state = JSON.stringify([entry && [entry.number, waitsFor(entry), environment.rights], pending?.version, pending?.dropped.length]);
+    const state = JSON.stringify([entry && [entry.number, entry.steps_done, waitsFor(entry), environment.rights], pending?.version]);
     if (state === drawn) return;
     drawn = state;
-    if (!entry) return redraw(place, otherwise?.(last));
-    if (entry.number !== last?.number) redraw(place, card(where, entry));
-    last = entry;
+    if (!entry) return redraw(place, otherwise);
+    if (entry.number !== shownNumber) redraw(place, card(where, entry));
+    shownNumber = entry.number;
     try {
       redraw(place, card(where, entry, await detailsOf(environment, entry)));
     } catch (error) {
@@ -86,13 +85,15 @@ function card(where, entry, details, error) {
 }
 
 /** @type {(entry: Queued, details: Details) => HTMLElement} */
-function effects(entry, { steps, diff, pins }) {
-  const open = steps[0]?.changes.some(({ before, after }) => before === after) || entry.waits_for === "approval";
+function effects(entry, { steps, outcome, pins }) {
+  const isOpen = steps[0]?.changes.some(({ before, after }) => before === after) || entry.waits_for === "approval";
   return h(
     "div",
     { class: "stack" },
     stopNotices(pins, entry.ids),
+    warningsNotice(outcome.warnings),
     stepList(entry, steps),
-    diff && h("details", { open }, h("summary", {}, "Difference in JSON"), difference(diff.trimEnd().split("\n"))),
+    outcome.changed.map(dependentsOf),
+    outcome.changed.length > 0 && logistics(outcome, isOpen, "When it is due"),
   );
 }

@@ -1,8 +1,9 @@
 // The place Pending: the rollouts and the queued changes of a project, and the page of each.
 
+import { pendingMark, rowsOf, rowsPanel } from "../activity-rows.js";
 import { withQuery } from "../api.js";
 import { addressedEnvironment } from "../flags/place.js";
-import { environmentTag, h, icon, moment, redraw, since } from "../html.js";
+import { environmentTag, failure, h, icon, moment, oneAtATime, redraw, since, write } from "../html.js";
 import { count, person, sentence } from "../words.js";
 import { followedEntry } from "./entry.js";
 import { rolloutPanel, rolloutParts } from "./rollout.js";
@@ -10,7 +11,7 @@ import { kindTag, waitsFor } from "./state.js";
 
 /** @import {Environment} from "../flags/environment.js" */
 /** @import {Child} from "../html.js" */
-/** @import {ProjectVisit, Queued, Shown} from "../types.js" */
+/** @import {Activity, ProjectVisit, Queued, Shown} from "../types.js" */
 
 /** @type {(visit: ProjectVisit) => Promise<Shown>} */
 export async function pendingPlace(visit) {
@@ -38,29 +39,37 @@ const detailPage = (environment, title, ...content) =>
   );
 
 /** @type {(visit: ProjectVisit, environment: Environment, number: number) => HTMLElement} */
-function changeView({ project, signal }, environment, number) {
+function changeView({ session, project, signal }, environment, number) {
   const isIt = (/** @type {Queued} */ entry) => entry.number === number;
-  /** @param {Queued} [last] */
-  function gone(last) {
+  const [outcome, past] = [h("p", { class: "panel blank" }, "Checking…"), h("div")];
+  let drawn = "";
+  const show = oneAtATime(async () => {
     const pending = project.pendingIn(environment.name);
-    const dropped = pending?.dropped.find(isIt);
-    const named = (/** @type {Queued} */ { message, by }) => `“${message}” by ${person(by)}`;
-    const unknown = `Change ${number} is not in the queue. It was published, or was dropped long ago, or has never existed.`;
-    const text = dropped
-      ? `${named(dropped)} was dropped on ${moment(dropped.halted_ms ?? dropped.time_ms)}: ${dropped.why}.`
-      : last && pending
-        ? `${named(last)} is published.`
-        : unknown;
-    const rollout = last && !dropped && pending?.rollout;
-    return h(
-      "div",
-      { class: "panel blank" },
-      h("p", {}, text),
-      h("a", { href: environment.addressIn("activity.html") }, "Open the activity"),
-      rollout ? h("a", { href: environment.addressIn("pending.html", { rollout }) }, `Follow the rollout of version ${rollout}`) : null,
-    );
-  }
-  return detailPage(environment, `Change ${number}`, followedEntry({ project, environment }, signal, isIt, gone));
+    if (pendingMark(pending) === drawn) return;
+    drawn = pendingMark(pending);
+    try {
+      const rows = await rowsOf(environment, { change: number });
+      write(outcome, pending?.queue.some(isIt) ? "Checking…" : outcomeOf(number, rows, pending?.dropped.find(isIt)));
+      redraw(past, rowsPanel(session, environment, rows));
+    } catch (error) {
+      redraw(past, failure(error));
+      drawn = "";
+    }
+  });
+  project.addEventListener("news", show, { signal });
+  show();
+  return detailPage(environment, `Change ${number}`, followedEntry({ project, environment }, signal, isIt, outcome), past);
+}
+
+/** What has become of a change that is not in the queue.
+ * @type {(number: number, rows: Activity[], dropped?: Queued) => string} */
+function outcomeOf(number, rows, dropped) {
+  const end = rows.find(({ action }) => action === "drop-queued" || action === "release-queued");
+  const named = (/** @type {string} */ author) => `Change ${number} by ${person(author)}`;
+  if (dropped) return `${named(dropped.by)} was dropped on ${moment(dropped.halted_ms ?? dropped.time_ms)}: ${dropped.why}.`;
+  if (!end) return `Change ${number} is not in the queue, and the audit log has no outcome for this number.`;
+  if (end.action === "drop-queued") return `${named(end.author)} was dropped on ${moment(end.time_ms)}: ${end.what}.`;
+  return `${named(end.author)} was published on ${moment(end.time_ms)}.`;
 }
 
 /** @type {(environment: Environment, entry: Queued, isDropped: boolean) => HTMLElement} */
@@ -151,18 +160,6 @@ const nothingPending = (project) =>
     "div",
     { class: "panel blank" },
     h("h2", {}, "Nothing is pending"),
-    h(
-      "p",
-      {},
-      "Rollouts, requests for approval, schedules and ramps appear here. To request or schedule a change, edit a flag and review it.",
-    ),
-    h(
-      "p",
-      {},
-      "To start a ramp, run ",
-      h("code", {}, "meridian flag ramp"),
-      ". ",
-      h("a", { href: "../runbooks/ramps.md" }, "How ramps work"),
-    ),
+    h("p", {}, "Rollouts, requests for approval, schedules and ramps appear here. Each begins on the page of a flag."),
     h("a", { class: "button", href: withQuery("flags.html", { project }) }, "Open the flags"),
   );

@@ -1,6 +1,7 @@
-// What a queued change waits for.
+// What a queued change waits for, and the plan of a ramp.
 
 import { moment, tag } from "../html.js";
+import { duration } from "../words.js";
 
 /** @import {Queued} from "../types.js" */
 
@@ -24,4 +25,18 @@ export function waitsFor({ waits_for, wait_ends_ms, why, ramp, steps }) {
     check: `waits for the check ${ramp?.check}`,
     rollout: "waits for the running rollout",
   }[waits_for];
+}
+
+/** A ramp repeats its last percentage, so that this bakes and is checked too. No user gets anything from that step.
+ * @type {(entry: Queued) => boolean} */
+export const endsWithRepeat = ({ ramp }) => ramp !== null && ramp.shares.at(-1) === ramp.shares.at(-2);
+
+/** Empty unless the change is a ramp.
+ * @type {(entry: Queued) => string} */
+export function rampPlan(entry) {
+  if (!entry.ramp) return "";
+  const { shares, bake_ms, check } = entry.ramp;
+  const route = (endsWithRepeat(entry) ? shares.slice(0, -1) : shares).map((share) => `${share} %`).join(" → ");
+  const guard = check ? `, and must pass the check “${check}”.` : ". No check guards it.";
+  return `The ramp is ${route}. Each step bakes for ${duration(bake_ms)}${guard}`;
 }

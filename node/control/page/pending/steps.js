@@ -2,13 +2,10 @@
 
 import { beforeAndAfter } from "../flags/report.js";
 import { h, icon, moment, nameOf, since } from "../html.js";
-import { duration, person } from "../words.js";
+import { person } from "../words.js";
+import { endsWithRepeat } from "./state.js";
 
 /** @import {Pin, Queued} from "../types.js" */
-
-/** A ramp repeats its last percentage, so that this bakes and is checked too. No user gets anything from that step.
- * @type {(entry: Queued) => boolean} */
-const endsWithRepeat = ({ ramp }) => ramp !== null && ramp.shares.at(-1) === ramp.shares.at(-2);
 
 /** @type {(entry: Queued, steps: Queued["steps"]) => HTMLElement} */
 export function stepList(entry, steps) {
@@ -25,16 +22,6 @@ export function stepList(entry, steps) {
   });
   const end = `The ramp ends when ${ramp?.shares.at(-1)} % has baked${ramp?.check ? " and passed the check" : ""}.`;
   return h("ol", { class: "stack" }, items, real !== steps && h("li", {}, end));
-}
-
-/** Empty unless the change is a ramp.
- * @type {(entry: Queued) => string} */
-export function rampPlan(entry) {
-  if (!entry.ramp) return "";
-  const { shares, bake_ms, check } = entry.ramp;
-  const route = (endsWithRepeat(entry) ? shares.slice(0, -1) : shares).map((share) => `${share} %`).join(" → ");
-  const guard = check ? `, and must pass the check “${check}”.` : ". No check guards it.";
-  return `The ramp is ${route}. Each step bakes for ${duration(bake_ms)}${guard}`;
 }
 
 /** Says who has stopped each of these objects, and why.

@@ -18,16 +18,27 @@ pub(super) fn list_audit(caller: &Caller, request: &ListAuditRequest) -> Result<
     let limit = super::page_size(request.limit);
     let view = caller.view()?;
     let is_shown =
-        |sequence, link: &Link| match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
-            Some(name) => {
-                project.as_ref().is_none_or(|wanted| *wanted == name)
-                    && (caller.sees(&name) || caller.sees_within(&name) && sees_subject(caller, &name, link))
-                    && sequence >= first_sequence(caller, &view.directory, &name)
-            }
-            None => project.is_none() && caller.operator.may(Role::Admin, None),
-        };
+        |sequence, link: &Link| is_shown(caller, &view.directory, project.as_ref(), sequence, link);
     let records = page(&view.directory, request.after_sequence, limit, is_shown);
     Ok(ListAuditResponse { records, last_sequence: view.directory.audit_head().sequence })
+}
+
+/// Whether the caller may read a record, and it is one of this project, if they have named any.
+pub(super) fn is_shown(
+    caller: &Caller,
+    directory: &Directory,
+    project: Option<&Name>,
+    sequence: u64,
+    link: &Link,
+) -> bool {
+    match link.project().ok().and_then(|name| name.parse::<Name>().ok()) {
+        Some(name) => {
+            project.is_none_or(|wanted| *wanted == name)
+                && (caller.sees(&name) || caller.sees_within(&name) && sees_subject(caller, &name, link))
+                && sequence >= first_sequence(caller, directory, &name)
+        }
+        None => project.is_none() && caller.operator.may(Role::Admin, None),
+    }
 }
 
 /// The first record of a project that the caller may read. A purged project of the same name may have belonged to

@@ -3,6 +3,7 @@
 //! Ids are parameters instead of parts of the path, because browsers and proxies rewrite names such as `..`.
 
 mod body;
+mod ramp;
 
 use axum::Router;
 use axum::response::Response;
@@ -111,12 +112,15 @@ async fn change(call: Call) -> Result<Response, Status> {
     if !matches!(dry_run.as_deref(), None | Some("" | "true" | "1")) {
         return Err(Status::invalid_argument("dry_run needs no value: leave it out to make the change"));
     }
-    let mut asked = gateway::read(body, MAX_BODY_BYTES, body::write).await?;
+    let (mut asked, ramp) = gateway::read(body, MAX_BODY_BYTES, body::write).await?;
     (asked.project, asked.environment) = (project, environment);
     if dry_run.is_some() {
         asked.options.get_or_insert_default().set_mode(Mode::DryRun);
     }
-    session.check_place(is_stop(&asked))?;
+    session.check_place(ramp.is_none() && is_stop(&asked))?;
+    if let Some(ramp) = ramp {
+        Box::pin(ramp.plan(&session, &mut asked)).await?;
+    }
     let written = session.write(asked.clone()).await?;
     gateway::respond(move || json!(views::ChangedObjects::new(&asked, written))).await
 }
@@ -171,7 +175,7 @@ async fn evaluate(call: Call) -> Result<Response, Status> {
 }
 
 /// As an item of `meridian flag history`, with the part of the message that the operator wrote.
-pub(super) fn history_entry(entry: HistoryEntry) -> Value {
+fn history_entry(entry: HistoryEntry) -> Value {
     let is_of_objects = entry.origin() == Origin::Objects
         || entry.origin() == Origin::Rollback && entry.release.as_ref().is_some_and(|it| it.rollback_of == 0);
     let entry = views::Entry::from(entry);

@@ -13,7 +13,8 @@ use meridian_proto::admin::ListRolloutsRequest;
 use meridian_proto::admin_v2::admin_service_server::AdminService as AdminV2;
 use meridian_proto::admin_v2::amend_request::Amendment;
 use meridian_proto::admin_v2::{
-    AmendRequest, DescribeRolloutsRequest, Goal, ListEnvironmentsRequest, Selection,
+    AmendRequest, DescribeRolloutsRequest, Goal, ListEnvironmentsRequest, SeenChange, SeenQueue, Selection,
+    WriteRequest,
 };
 use meridian_serve::grpc::lookup;
 use serde::Deserialize;
@@ -22,14 +23,14 @@ use tonic::Status;
 
 use super::gateway::{self, Call, Query, Source, in_environment, in_project};
 use crate::admin::rollout::pending::{carried, preview_queued};
-use crate::admin::v2::queue;
+use crate::admin::v2::{queue, write};
 use crate::console::Session;
 
 /// Bounds an answer that a page asks for every two seconds.
 const MAX_CARRIED_IDS: usize = 1_000;
 
-/// Fits a reason.
-const MAX_BODY_BYTES: usize = 8 << 10;
+/// Fits a reason and the numbers of a full queue.
+const MAX_BODY_BYTES: usize = 16 << 10;
 
 pub(super) fn routes() -> Router<Source> {
     const ROLLOUT: &str = "/console/rollout/{project}/{environment}";
@@ -50,6 +51,37 @@ struct QueueStep {
     #[serde(default)]
     reason: String,
     request_id: String,
+    seen: Option<Seen>,
+}
+
+/// As `SeenQueue` of the admin API.
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct Seen {
+    version: u64,
+    changes: Vec<SeenEntry>,
+}
+
+#[derive(Deserialize)]
+#[serde(deny_unknown_fields)]
+struct SeenEntry {
+    number: u64,
+    steps_done: u32,
+    halted_ms: Option<u64>,
+}
+
+impl From<Seen> for SeenQueue {
+    fn from(seen: Seen) -> Self {
+        let change = |SeenEntry { number, steps_done, halted_ms }| {
+            let mut change = SeenChange::default();
+            (change.number, change.steps_done, change.halted_ms) =
+                (number, steps_done, halted_ms.unwrap_or(0));
+            change
+        };
+        let mut message = Self::default();
+        (message.version, message.changes) = (seen.version, seen.changes.into_iter().map(change).collect());
+        message
+    }
 }
 
 #[derive(Deserialize)]
@@ -70,6 +102,7 @@ async fn pending(session: Session, project: Name, query: Query) -> Result<Respon
     let entry = |(number, change): (u64, &Arc<QueuedChange>)| {
         let mut json = json!(views::QueuedChange::from(queue::entry(directory, number, change)));
         json["is_own"] = queue::is_own(caller, change).into();
+        json["is_closing"] = change.plan.is_closing().into();
         json
     };
     let environment = |at: &EnvironmentRef| {
@@ -140,20 +173,23 @@ async fn arrival(call: Call) -> Result<Response, Status> {
     gateway::respond(move || json).await
 }
 
-/// The steps of a queued change, as `meridian queue show` has them, and the difference that the next one makes.
+/// The steps of a queued change, as `meridian queue show` has them, and the dry run of the next one.
 async fn queued(call: Call) -> Result<Response, Status> {
     let Call { session, project, environment, mut query, .. } = call;
     let number = query.parse("number")?.unwrap_or(0);
     query.finish("number")?;
     let at = lookup::environment_name(&project, &environment)?;
+    // It is read first, so that an approval is refused if the descriptions are of a later version.
+    let version = session.caller.view()?.directory.head(&at);
     let mut asked = ListEnvironmentsRequest::default();
     (asked.project, asked.environment, asked.describe_queued) = (project, environment, number);
     let listed = session.call(AdminV2::list_environments, asked).await?;
     let change = queue::find(&session.caller.view()?.directory, &at, number)?.clone();
     let entry = listed.environments.into_iter().flat_map(|it| it.queue).find(|entry| entry.number == number);
     let steps = views::QueuedChange::from(entry.unwrap_or_default()).steps;
-    let diff = preview_queued(&session.caller, &at, &(number, change)).await?.diff;
-    gateway::respond(move || json!({ "steps": steps, "diff": diff })).await
+    let receipt = preview_queued(&session.caller, &at, &(number, change)).await?;
+    let outcome = views::ChangedObjects::new(&WriteRequest::default(), write::response(receipt));
+    gateway::respond(move || json!({ "version": version, "steps": steps, "outcome": outcome })).await
 }
 
 async fn change_queue(call: Call) -> Result<Response, Status> {
@@ -163,6 +199,7 @@ async fn change_queue(call: Call) -> Result<Response, Status> {
     let mut asked = AmendRequest::default();
     (asked.project, asked.environment) = (project, environment);
     (asked.request_id, asked.reason) = (step.request_id, step.reason);
+    asked.seen = step.seen.map(SeenQueue::from);
     asked.amendment = Some(match step.action {
         QueueAction::Approve(number) => Amendment::Approve(number),
         QueueAction::Remove(number) => Amendment::RemoveQueued(selection(number)),

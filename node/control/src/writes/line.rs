@@ -34,7 +34,7 @@ pub(super) struct Line {
 }
 
 /// The fields are released in this order, so a waiting stop gets the head before the next edit asks for it.
-pub(super) struct Turn {
+pub(crate) struct Turn {
     _head: OwnedMutexGuard<()>,
     _among_edits: Option<OwnedMutexGuard<()>>,
 }

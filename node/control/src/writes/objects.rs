@@ -207,7 +207,13 @@ pub(super) async fn preview(attempt: &Attempt<'_>, changes: &[NamedChange]) -> R
     let head = attempt.directory.head(at);
     let bases = Bases { newest: attempt.directory.release(at, head), ..Bases::default() };
     let derived = derive(attempt, changes, None, bases).await?;
-    Ok(describe(&derived.draft, head))
+    let is_staged = attempt.write.options.pace == Pace::Policy && attempt.write.kind() != Kind::Stop;
+    let policy = attempt.directory.policy_of(at).filter(|(_, policy)| is_staged && policy.has_stages());
+    Ok(Receipt {
+        schedule: policy.map(|(_, policy)| schedule::of_objects(policy, 0, 0)),
+        written: Written::objects(&derived.draft.newest, &derived.ids),
+        ..describe(&derived.draft, head)
+    })
 }
 
 fn candidates(bases: Bases<'_>, draft: &Draft) -> Vec<Candidate> {

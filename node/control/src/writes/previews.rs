@@ -10,6 +10,7 @@ use meridian_model::EnvironmentRef;
 use meridian_model::queue::QueuedChange;
 use meridian_replication::reads::catalog::View;
 
+use super::faults::warn_of_faults;
 use super::objects::preview;
 use super::pipeline::Job;
 use super::proposal::Attempt;
@@ -76,7 +77,9 @@ impl Writes {
     ) -> Result<Receipt, WriteError> {
         let write = dry_run(view, at, from_ref(entry));
         let job = Job::new(&self.0, sender, &write).releasing(from_ref(entry));
-        preview(&job.on(view), &named(&entry.1)).await
+        let mut receipt = preview(&job.on(view), &named(&entry.1)).await?;
+        Box::pin(warn_of_faults(&self.0.access, sender, &write, &mut receipt)).await;
+        Ok(receipt)
     }
 }
 

@@ -26,6 +26,14 @@ impl Since {
         })
     }
 
+    /// A release without a complete record may have changed any object.
+    pub(super) fn may_have_changed(&self, id: &str) -> bool {
+        self.0.iter().any(|release| {
+            let changed = release.provenance.changed.as_ref().filter(|changed| changed.is_complete());
+            changed.is_none_or(|changed| changed.first.iter().any(|it| *it.id == *id))
+        })
+    }
+
     /// Continues a sentence that begins with the object. `version` is the one that these releases follow, or a later one.
     pub(super) fn changed(&self, id: &str, version: Version) -> String {
         let later = &self.0[self.0.partition_point(|release| release.version <= version)..];

@@ -1,76 +1,116 @@
-//! Searches the releases of a project, newest first. It describes only those that it returns, as `meridian history` does.
+//! Searches the audit log of a project, newest first, and describes the versions of the records that it returns.
 
-use std::cmp::Reverse;
+mod event;
+
 use std::ops::RangeInclusive;
 
+use meridian_api::released_texts::operator_message;
 use meridian_flags::description::Values;
-use meridian_model::facts::{ChangedId, Origin};
+use meridian_model::facts::Origin;
+use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Name, Release, Version};
-use meridian_proto::admin_v2::HistoryEntry;
+use serde::Serialize;
 use tonic::Status;
 
+use self::event::Event;
 use super::changes::Changes;
-use super::history::{Budget, MAX_DESCRIPTIONS, entry};
+use super::history::{Budget, MAX_DESCRIPTIONS};
+use super::wire;
+use crate::admin::audit::is_shown;
 use crate::admin::caller::Caller;
 
 const PAGE_SIZE: usize = 25;
 
-/// For a search that names one version.
-const MAX_DESCRIPTIONS_OF_VERSION: usize = 100;
+/// Keeps a search that finds nothing within milliseconds.
+const MAX_SEARCHED_RECORDS: usize = 10_000;
 
-/// Each text is in lower case, and matches if the release's has it as a part.
+/// For a search that names one change or rollout.
+const MAX_DESCRIPTIONS_OF_ONE: usize = 100;
+
+/// Each text is in lower case, and matches if the row's has it as a part.
 pub(crate) struct Search {
     pub(crate) environment: Option<Name>,
-    pub(crate) version: Option<Version>,
+    pub(crate) change: Option<u64>,
+    /// The version that has begun it.
+    pub(crate) rollout: Option<Version>,
     pub(crate) flag: String,
     pub(crate) author: String,
     pub(crate) message: String,
     pub(crate) times_ms: RangeInclusive<u64>,
-    /// Where an earlier page has ended.
-    pub(crate) from: Option<Position>,
+    /// The newest record to look at.
+    pub(crate) from: u64,
 }
 
-/// The time, the environment and the version of a release, which order all releases of a project.
-pub(crate) type Position = (u64, String, Version);
-
+#[derive(Serialize)]
 pub(crate) struct Row {
-    pub(crate) environment: Name,
-    pub(crate) entry: HistoryEntry,
-    /// The objects that `entry` describes.
-    pub(crate) objects: Vec<ChangedId>,
+    #[serde(flatten)]
+    event: Event,
+    /// `None` unless the record has made a version, and the history still has that.
+    release: Option<Described>,
+}
+
+#[derive(Serialize)]
+struct Described {
+    origin: Option<String>,
+    is_staged: bool,
+    #[serde(flatten)]
+    changed: Changed,
+    /// For a switch during a rollout: what it did in the regions that had the earlier version, if that differs.
+    elsewhere: Option<Changed>,
+}
+
+#[derive(Serialize)]
+struct Changed {
+    previous_version: Option<Version>,
+    /// The first of them.
+    objects: Vec<Object>,
+    total: u32,
+}
+
+#[derive(Serialize, PartialEq)]
+struct Object {
+    id: String,
+    change: &'static str,
+    description: String,
 }
 
 /// A page also ends when it has compared enough documents, so it can be empty and still have a next one.
+#[derive(Default, Serialize)]
 pub(crate) struct Page {
-    pub(crate) rows: Vec<Row>,
-    pub(crate) next: Option<Position>,
+    rows: Vec<Row>,
+    next: Option<u64>,
+}
+
+/// Why a page ends before a record.
+enum Halt {
+    /// It has compared enough documents.
+    Spent,
+    Failed(Status),
+}
+
+impl From<Status> for Halt {
+    fn from(status: Status) -> Self {
+        Self::Failed(status)
+    }
 }
 
 pub(crate) async fn search(caller: &Caller, project: &Name, search: &Search) -> Result<Page, Status> {
     let directory = &caller.view()?.directory;
-    let environments = directory.environments_of(project).map(|(at, _)| at).filter(|at| {
-        caller.sees_environment(at) && search.environment.as_ref().is_none_or(|name| *name == at.environment)
-    });
-    let from = search.from.as_ref().map(|(time_ms, name, version)| (*time_ms, name.as_str(), *version));
-    let mut releases: Vec<_> = environments
-        .flat_map(|at| directory.releases(at, 0..Version::MAX).map(move |release| (at, &**release)))
-        .filter(|(at, release)| from.is_none_or(|from| position(at, release) <= from) && search.fits(release))
-        .collect();
-    releases.sort_unstable_by_key(|(at, release)| Reverse(position(at, release)));
-
-    let mut page = Page { rows: Vec::new(), next: None };
-    let mut budget = Budget::default();
-    for (at, release) in releases {
-        let changes = Changes::of(caller, directory, at, release);
-        let listed = match page.rows.len() {
-            PAGE_SIZE => Listed::NextPage,
-            _ => row(at, &changes, search, &mut budget).await?,
-        };
-        match listed {
-            Listed::Row(row) => page.rows.push(*row),
-            Listed::OtherFlags => {}
-            Listed::NextPage => {
-                page.next = Some((release.time_ms, at.environment.to_string(), release.version));
+    let (mut page, mut budget) = (Page::default(), Budget::default());
+    let records = directory.audit(0).rev().skip_while(|(sequence, _)| *sequence > search.from);
+    let records: Vec<_> = records.take(MAX_SEARCHED_RECORDS + 1).collect();
+    for (position, (sequence, link)) in records.into_iter().enumerate() {
+        if page.rows.len() == PAGE_SIZE || position == MAX_SEARCHED_RECORDS {
+            page.next = Some(sequence);
+            break;
+        }
+        let record = is_shown(caller, directory, Some(project), sequence, link).then(|| link.record().ok());
+        let Some(event) = record.flatten().and_then(Event::of) else { continue };
+        match search.row(caller, directory, project, event, &mut budget).await {
+            Ok(row) => page.rows.extend(row),
+            Err(Halt::Failed(status)) => return Err(status),
+            Err(Halt::Spent) => {
+                page.next = Some(sequence);
                 break;
             }
         }
@@ -78,62 +118,116 @@ pub(crate) async fn search(caller: &Caller, project: &Name, search: &Search) -> 
     Ok(page)
 }
 
-fn position<'a>(at: &'a EnvironmentRef, release: &Release) -> (u64, &'a str, Version) {
-    (release.time_ms, at.environment.as_str(), release.version)
-}
-
 fn has(text: &str, part: &str) -> bool {
     part.is_empty() || text.to_lowercase().contains(part)
 }
 
-impl Search {
-    /// Judges all but the flag, which may need a comparison of documents.
-    fn fits(&self, release: &Release) -> bool {
-        let Release { version, time_ms, author, message, provenance, .. } = release;
-        // The lower release of a switch during a rollout stands for both.
-        let is_upper_twin = provenance.twin.is_some_and(|twin| twin < *version);
-        // The queue is the author of its releases, and names the people in the message.
-        let people = if provenance.origin == Some(Origin::Queue) { message } else { author };
-        self.version.map_or(!is_upper_twin, |asked| asked == *version)
-            && self.times_ms.contains(time_ms)
-            && has(people, &self.author)
-            && (has(message, &self.message) || has(&provenance.reason, &self.message))
-    }
+/// The environment of an event, unless that was purged. Another one of its name has other changes and versions.
+fn environment_of(directory: &Directory, project: &Name, event: &Event) -> Option<EnvironmentRef> {
+    let at =
+        EnvironmentRef { project: project.clone(), environment: event.environment.as_ref()?.parse().ok()? };
+    (directory.environment(&at)?.created_at_ms <= event.time_ms).then_some(at)
 }
 
-enum Listed {
-    Row(Box<Row>),
-    OtherFlags,
-    NextPage,
-}
-
-async fn row(
-    at: &EnvironmentRef,
-    changes: &Changes<'_>,
-    search: &Search,
-    budget: &mut Budget,
-) -> Result<Listed, Status> {
-    let release = changes.release;
-    let all = match changes.known() {
-        None if !budget.take(release) => return Ok(Listed::NextPage),
-        None => changes.all().await?.or_else(|| release.provenance.changed.clone()),
-        known => known,
+/// The words of the person who has made a release.
+fn own_words(release: &Release) -> &str {
+    let Release { message, provenance, rollback_of, .. } = release;
+    let is_of_objects = match provenance.origin {
+        Some(Origin::Objects) => true,
+        Some(Origin::Rollback) => rollback_of.is_none(),
+        _ => false,
     };
-    let limit = if search.version.is_some() { MAX_DESCRIPTIONS_OF_VERSION } else { MAX_DESCRIPTIONS };
-    let changed = all.iter().flat_map(|all| &all.first).map(|changed| changes.narrowed(changed));
-    let objects: Vec<_> = changed.filter(|changed| has(&changed.id, &search.flag)).take(limit).collect();
-    if objects.is_empty() && !search.flag.is_empty() {
-        return Ok(Listed::OtherFlags);
+    match (provenance.reason.as_str(), is_of_objects) {
+        ("", true) => operator_message(message),
+        ("", false) => message,
+        (reason, _) => reason,
     }
-    let mut entry = entry(release);
-    entry.changed_total = all.map(|all| all.total);
-    entry.previous_version = changes.old.map_or(0, |old| old.version);
-    for changed in &objects {
-        entry.descriptions.push(match changes.known_description(&changed.id, Values::Shown) {
-            Some(known) => known,
-            None if budget.take(release) => changes.description(changed, Values::Shown).await,
-            None => return Ok(Listed::NextPage),
-        });
+}
+
+impl Search {
+    async fn row(
+        &self,
+        caller: &Caller,
+        directory: &Directory,
+        project: &Name,
+        mut event: Event,
+        budget: &mut Budget,
+    ) -> Result<Option<Row>, Halt> {
+        let at = environment_of(directory, project, &event);
+        let release = at.as_ref().zip(event.version).and_then(|(at, version)| directory.release(at, version));
+        // The release has the whole message, where the record has its beginning and a digest.
+        if let Some(release) = release.filter(|_| event.change.is_none() && event.rollout.is_none()) {
+            event.what.clear();
+            own_words(release).clone_into(&mut event.reason);
+        }
+        if !self.fits(&event) || at.is_none() && self.names_one() {
+            return Ok(None);
+        }
+        let is_named = self.flag.is_empty() || event.ids.iter().any(|id| has(id, &self.flag));
+        let Some((at, release)) = at.as_ref().zip(release) else {
+            let is_in_text = event.ids.is_empty() && has(&event.what, &self.flag);
+            return Ok((is_named || is_in_text).then_some(Row { event, release: None }));
+        };
+        let twin = release.provenance.twin.and_then(|twin| directory.release(at, twin));
+        let mut sides = Vec::new();
+        for side in [release].into_iter().chain(twin) {
+            // Both count as one, so that each page gets past its first record.
+            let may_compare = || budget.take(release);
+            sides.push(self.changed(&Changes::of(caller, directory, at, side), &event, may_compare).await?);
+        }
+        if !is_named && sides.iter().all(|side| side.objects.is_empty()) {
+            return Ok(None);
+        }
+        let changed = sides.remove(0);
+        let described = Described {
+            origin: meridian_api::views::origin_name(wire::origin(release.provenance.origin)),
+            is_staged: release.provenance.is_staged,
+            elsewhere: sides.pop().filter(|it| !it.objects.is_empty() && it.objects != changed.objects),
+            changed,
+        };
+        Ok(Some(Row { event, release: Some(described) }))
     }
-    Ok(Listed::Row(Box::new(Row { environment: at.environment.clone(), entry, objects })))
+
+    fn names_one(&self) -> bool {
+        self.change.is_some() || self.rollout.is_some()
+    }
+
+    /// Judges all but the flag, which may need a comparison of documents.
+    fn fits(&self, event: &Event) -> bool {
+        self.environment.as_ref().is_none_or(|name| event.environment.as_deref() == Some(name.as_str()))
+            && self.change.is_none_or(|number| event.change == Some(number))
+            && self.rollout.is_none_or(|version| [event.rollout, event.version].contains(&Some(version)))
+            && self.times_ms.contains(&event.time_ms)
+            && event.people().iter().any(|name| has(name, &self.author))
+            && (has(&event.reason, &self.message) || has(&event.what, &self.message))
+    }
+
+    /// A queued change may share its release with others, and has only its own objects.
+    async fn changed(
+        &self,
+        changes: &Changes<'_>,
+        event: &Event,
+        mut may_compare: impl FnMut() -> bool,
+    ) -> Result<Changed, Halt> {
+        let all = match changes.known() {
+            None if !may_compare() => return Err(Halt::Spent),
+            None => changes.all().await?.or_else(|| changes.release.provenance.changed.clone()),
+            known => known,
+        };
+        let is_shared = event.change.is_some();
+        let own = all.iter().flat_map(|all| &all.first).map(|changed| changes.narrowed(changed));
+        let own: Vec<_> = own.filter(|it| !is_shared || event.ids.iter().any(|id| **id == *it.id)).collect();
+        let total = if is_shared { event.object_count } else { all.map_or(0, |all| all.total) };
+        let limit = if self.names_one() { MAX_DESCRIPTIONS_OF_ONE } else { MAX_DESCRIPTIONS };
+        let mut objects = Vec::new();
+        for changed in own.into_iter().filter(|changed| has(&changed.id, &self.flag)).take(limit) {
+            let description = match changes.known_description(&changed.id, Values::Shown) {
+                Some(known) => known,
+                None if may_compare() => changes.description(&changed, Values::Shown).await,
+                None => return Err(Halt::Spent),
+            };
+            objects.push(Object { id: changed.id.to_string(), change: changed.edit.as_str(), description });
+        }
+        Ok(Changed { previous_version: changes.old.map(|old| old.version), objects, total })
+    }
 }

@@ -16,7 +16,7 @@ use meridian_proto::admin_v2::{
 use meridian_serve::grpc::lookup;
 use tonic::Status;
 
-use crate::writes::{Objection, WriteError};
+use crate::writes::{Objection, QueueStep, WriteError};
 
 use super::{mirrors, queue, wire, write};
 use crate::admin::caller::Caller;
@@ -118,6 +118,16 @@ pub(super) async fn amend(caller: &Caller, request: AmendRequest) -> Result<Amen
     if matches!(amendment, Amendment::Mirror(_)) && !adds_mirror && decided.is_none() {
         mirrors::must_exist(&caller.view()?.directory, &at)?;
     }
+    let step = match &amendment {
+        Amendment::Pending(PendingChange::Approve { number, .. }) => Some(QueueStep::Approve(*number)),
+        Amendment::RemoveQueued(words) => Some(QueueStep::Remove(words)),
+        Amendment::ResumeQueue => Some(QueueStep::Resume),
+        _ => None,
+    };
+    let _turn = match step.zip(request.seen).filter(|_| decided.is_none()) {
+        Some((step, seen)) => Some(caller.writes().compare_queue(&caller.sender(), &at, step, &seen).await?),
+        None => None,
+    };
     let revision =
         change.commit(Mutation::Amend { environment: at.clone(), amendment, reason }).await?.revision;
     let mut response = AmendResponse::default();

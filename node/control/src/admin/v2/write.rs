@@ -261,7 +261,7 @@ pub(super) fn accepted(names: Vec<String>) -> Result<Accepted, Status> {
     Ok(Accepted(accepted))
 }
 
-fn response(answer: Receipt) -> WriteResponse {
+pub(crate) fn response(answer: Receipt) -> WriteResponse {
     let mut response = WriteResponse::default();
     response.objections = answer.objections.iter().map(objections::message).collect();
     response.changed_schemas.clone_from(&answer.changed_schemas);

@@ -20,6 +20,7 @@ use serde::{Deserialize, Deserializer};
 use serde_json::value::RawValue;
 use serde_json::{Map, Value};
 
+use super::ramp::Ramp;
 use crate::writes::MAX_OBJECT_CHANGES;
 
 /// The revision of the API that merges. An older leader would overwrite a colleague's change instead.
@@ -39,6 +40,7 @@ struct ChangeBody {
     active: ById<bool>,
     stop_with: ById<String>,
     resume: ById<bool>,
+    ramp: Option<Ramp>,
     read_in_version: ById<u64>,
     keep: BTreeMap<String, Keep>,
     based_on_version: u64,
@@ -71,10 +73,17 @@ struct TrialBody {
     changes: ChangeBody,
 }
 
-pub(super) fn write(bytes: &[u8]) -> serde_json::Result<WriteRequest> {
+/// A ramp becomes the change of the request once its flag is read.
+pub(super) fn write(bytes: &[u8]) -> serde_json::Result<(WriteRequest, Option<Ramp>)> {
     let mut body: ChangeBody = serde_json::from_slice(bytes)?;
+    let objects = body.take_objects()?;
+    if body.ramp.is_some() && (objects != Objects::default() || body.not_before_ms > 0 || body.until_ms > 0) {
+        return Err(serde_json::Error::custom(
+            "`ramp` stands alone, without other changes and without a time",
+        ));
+    }
     let mut request = WriteRequest::default();
-    request.what = Some(What::Objects(body.take_objects()?));
+    request.what = Some(What::Objects(objects));
     let readings = body.take_readings()?;
     // Otherwise the comparison suffices, so the console keeps working during an upgrade.
     if readings.iter().any(|reading| reading.version != body.based_on_version) {
@@ -100,7 +109,7 @@ pub(super) fn write(bytes: &[u8]) -> serde_json::Result<WriteRequest> {
         let timing = options.timing.insert(Default::default());
         (timing.not_before_ms, timing.until_ms) = (body.not_before_ms, body.until_ms);
     }
-    Ok(request)
+    Ok((request, body.ramp))
 }
 
 pub(super) fn try_user(bytes: &[u8]) -> serde_json::Result<TryUserRequest> {

@@ -2,17 +2,17 @@
 
 mod attend;
 mod flag;
-mod share;
 mod start;
 
 use std::time::Duration;
 
 use clap::{ArgGroup, Args};
+pub(super) use meridian_api::ramp::Users;
+use meridian_api::ramp::are_rising;
 use meridian_client::Client;
 use serde_json::json;
 
 pub(super) use self::flag::Flag;
-pub(super) use self::share::Users;
 use super::change::{self, Terms};
 use super::conditions::percent;
 use crate::commands::queue::check::Checker;
@@ -76,7 +76,7 @@ pub(super) async fn run(client: &Client, ramp: Ramp, output: Output) -> Result<(
         (_, None, _) => usage(
             "several steps need a check: add --bake TIME with --require NAME or --run CMD, or write one percentage, as 12.5",
         ),
-        (steps, ..) if steps.contains(&0.0) || !steps.is_sorted_by(|lower, higher| lower < higher) => {
+        (steps, ..) if !are_rising(steps) => {
             usage("the steps must be above 0, and rise: write them as 1,10,50,100")
         }
         (_, Some(_), None) => queue(client, ramp, output).await,
@@ -149,7 +149,7 @@ async fn read_flag(client: &Client, ramp: &Ramp, output: Output) -> Result<Flag,
 async fn set(client: &Client, ramp: Ramp, share: f64, output: Output) -> Result<(), Exit> {
     let at = &ramp.environment;
     let before = read_flag(client, &ramp, output).await?;
-    let objects = before.with_share(at, share, ramp.terms.at.is_some())?;
+    let objects = before.ramped(at)?.with_share(share, ramp.terms.at.is_some());
     change::send(client, at, objects, before.version, ramp.terms, output).await?;
     // The change is made, so a failed look-up only shortens the answer.
     let Ok(flag) = before.newest(client, at).await else { return Ok(()) };

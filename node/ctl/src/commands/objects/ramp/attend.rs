@@ -1,13 +1,13 @@
 //! `meridian flag ramp --run`: queues a ramp, and is its check until it ends.
 
+use meridian_api::ramp::Plan;
 use meridian_api::views::{QueuedChange, WaitsFor};
 use meridian_client::proto::reason;
 use meridian_client::{Error, Outcome, with_details};
 use tokio::time::{Instant, sleep};
 use uuid::Uuid;
 
-use super::start::Start;
-use super::{Flag, Ramp};
+use super::{Flag, Ramp, start};
 use crate::commands::environments;
 use crate::commands::objects::change::with_hint;
 use crate::commands::queue::check::{Checker, LOOK_INTERVAL, Progress};
@@ -98,7 +98,7 @@ pub(super) async fn begin(
     checker: &Checker<'_>,
     ramp: &Ramp,
     flag: &Flag,
-    start: &Start,
+    start: &Plan,
 ) -> Result<QueuedChange, CommandError> {
     let at = checker.at;
     let share = flag.share(at)?.percent();
@@ -111,7 +111,7 @@ pub(super) async fn begin(
         }
         Verdict::Passed | Verdict::NoResult(_) => {}
     }
-    let mut request = start.request(ramp, flag);
+    let mut request = start::request(ramp, flag, start);
     // One id for all attempts, because an outcome may be unknown.
     request.request_id = Uuid::new_v4().to_string();
     let written = loop {
@@ -141,12 +141,12 @@ pub(super) async fn begin(
 pub(super) async fn own_entry(
     checker: &Checker<'_>,
     flag: &Flag,
-    start: &Start,
+    start: &Plan,
 ) -> Result<Option<QueuedChange>, Error> {
     Ok(queue(checker).await?.into_iter().find(|change| is_same_ramp(change, flag, start)))
 }
 
-fn is_same_ramp(change: &QueuedChange, flag: &Flag, start: &Start) -> bool {
+fn is_same_ramp(change: &QueuedChange, flag: &Flag, start: &Plan) -> bool {
     change.ramp.as_ref().zip(start.timing.ramp.as_ref()).is_some_and(|(queued, asked)| {
         change.ids == [&*flag.id]
             && (queued.bake_ms, queued.check.as_ref())

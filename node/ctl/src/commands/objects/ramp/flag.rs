@@ -1,11 +1,11 @@
 //! A flag as one version has it.
 
+use meridian_api::ramp::{Ramped, Share, ShareError, Users};
 use meridian_client::proto::admin::ListObjectsRequest;
-use meridian_client::proto::admin_v2::{DescribeObjectsRequest, Edit, Objects, edit};
+use meridian_client::proto::admin_v2::DescribeObjectsRequest;
 use meridian_client::{Client, Error};
 use serde_json::Value;
 
-use super::share::{Share, ShareError, Users};
 use crate::commands::environments;
 use crate::error::CommandError;
 use crate::names::EnvironmentName;
@@ -216,22 +216,8 @@ impl Flag {
         format!("`meridian flag ramp {at} {} 0{option} --queue --wait`", shell_word(&self.id))
     }
 
-    /// A flag that has this percentage without a rule for it gets none, unless it may have another one by then.
-    pub(super) fn with_share(
-        &self,
-        at: &EnvironmentName,
-        percent: f64,
-        is_timed: bool,
-    ) -> Result<Objects, CommandError> {
-        let share = self.share(at)?;
-        let content = if share.has_stored_rule() {
-            edit::Content::Adjust(share.adjustment(percent).to_string().into())
-        } else if share.percent() == percent && !is_timed {
-            edit::Content::Rules(self.rules.to_string().into())
-        } else {
-            edit::Content::Rules(share.rules_with(percent).to_string().into())
-        };
-        Ok(self.edit(|edit| edit.content = Some(content)))
+    pub(super) fn ramped(&self, at: &EnvironmentName) -> Result<Ramped<'_>, CommandError> {
+        Ok(Ramped { id: &self.id, rules: &self.rules, share: self.share(at)? })
     }
 
     /// A ramp never switches a flag on, because a job that runs again would undo a colleague's kill switch.
@@ -254,14 +240,5 @@ impl Flag {
                 "{id} is {state}, and would jump to {percent} % if you {command} it now; first run {lower}"
             )
         })
-    }
-
-    fn edit(&self, fill: impl FnOnce(&mut Edit)) -> Objects {
-        let mut edit = Edit::default();
-        edit.id.clone_from(&self.id);
-        fill(&mut edit);
-        let mut objects = Objects::default();
-        objects.edits = vec![edit];
-        objects
     }
 }

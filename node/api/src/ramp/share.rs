@@ -3,6 +3,7 @@
 //! A new share only moves the border between the two sides of one rule. Its salt and the order of its sides stay, so no user
 //! loses the flag when the share grows.
 
+use serde::Deserialize;
 use serde_json::{Value, json};
 
 /// The operators that select users by what they are not.
@@ -18,8 +19,9 @@ const NEGATIONS: [&str; 8] = [
 ];
 
 /// The users of whom a ramp takes its percentage.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(in crate::commands::objects) enum Users {
+#[derive(Clone, Copy, PartialEq, Eq, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum Users {
     /// Those of the flag's only rule, or of a last rule without a condition.
     OfRule,
     /// Those whom no rule with a condition covers. The flag gets a last rule for them if it has none.
@@ -28,7 +30,7 @@ pub(in crate::commands::objects) enum Users {
 
 /// Why a flag has no percentage that a ramp could move. The text continues "because".
 #[derive(Debug, thiserror::Error)]
-pub(super) enum ShareError {
+pub enum ShareError {
     #[error("it has no default for the other users")]
     NoDefault,
     #[error("no meridianSafeValue says which of its values is the new one")]
@@ -41,7 +43,7 @@ pub(super) enum ShareError {
     Other(&'static str),
 }
 
-pub(super) struct Share {
+pub struct Share {
     flag: Value,
     /// The last rule.
     position: usize,
@@ -52,7 +54,7 @@ pub(super) struct Share {
 }
 
 impl Share {
-    pub(super) fn of(rules: &Value, users: Users) -> Result<Self, ShareError> {
+    pub fn of(rules: &Value, users: Users) -> Result<Self, ShareError> {
         if rules["kind"] != "flag" {
             return Err(ShareError::Other(
                 "it is not a flag with rules, which the formats statsig, flagd and unleash have",
@@ -101,21 +103,21 @@ impl Share {
     }
 
     /// The conditions of the rule that has the share, such as `country is DE`. `None` if it has none.
-    pub(super) fn condition(&self) -> Option<String> {
+    pub fn condition(&self) -> Option<String> {
         let rule = &self.flag["rules"][self.position];
         let clauses: Vec<_> = conditions(rule).filter_map(|it| it["sentence"].as_str()).collect();
         has_condition(rule).then(|| clauses.join(" and "))
     }
 
     /// Whether a rule before the one that has the share gives the launched value to some users.
-    pub(super) fn has_earlier_users(&self) -> bool {
+    pub fn has_earlier_users(&self) -> bool {
         let launches = |rule: &Value| {
             percent_of(rule) > 0.0 && value_of(&self.flag, &rule["gives"]) == Some(&self.launched)
         };
         items(&self.flag["rules"])[..self.position].iter().any(launches)
     }
 
-    pub(super) fn percent(&self) -> f64 {
+    pub fn percent(&self) -> f64 {
         self.as_stored(percent_of(&self.flag["rules"][self.position]))
     }
 
@@ -130,14 +132,15 @@ impl Share {
     }
 
     /// The rules with another share.
-    pub(super) fn rules_with(mut self, percent: f64) -> Value {
+    pub(super) fn rules_with(&self, percent: f64) -> Value {
         let first = self.as_stored(percent);
-        let rule = &mut self.flag["rules"][self.position];
+        let mut flag = self.flag.clone();
+        let rule = &mut flag["rules"][self.position];
         rule["share"] = first.into();
         if let Some(second) = rule.pointer_mut("/also/0/share") {
             *second = rest(first).into();
         }
-        self.flag
+        flag
     }
 
     /// The edit that sets the share, for a flag that has its rule already.

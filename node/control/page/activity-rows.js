@@ -69,16 +69,15 @@ function descriptions(addressOf, { objects, total, previous_version }) {
 }
 
 /** @type {(row: Activity, addressOf: (more: Parameters) => string) => HTMLElement} */
-function byline({ time_ms, actor, author, approver, change, rollout, version, release }, addressOf) {
-  const isThird = ![author, approver, ...CLUSTER].includes(actor);
+function byline({ time_ms, author, approver, change, rollout, version, release }, addressOf) {
   const staged = rollout ?? (release?.is_staged ? version : null);
   const origin = change === null && rollout === null && ORIGINS[release?.origin ?? ""];
   return h(
     "small",
     {},
+    change !== null && "Requested by ",
     CLUSTER.includes(author) ? "Automatic" : h("b", {}, person(author)),
     approver && [", approved by ", h("b", {}, person(approver))],
-    isThird && [", this step by ", h("b", {}, person(actor))],
     ` · ${moment(time_ms)}`,
     version !== null && ` · version ${version}${origin ? `, ${origin}` : ""}`,
     change !== null && [" · ", h("a", { href: addressOf({ change }) }, `change ${change}`)],
@@ -92,7 +91,7 @@ export function activityItem(session, project, row) {
   /** @type {(place: string) => (more: Parameters) => string} */
   const addressIn = (place) => (more) => withQuery(place, { project, environment: name, ...more });
   const isDescribed = Boolean(release?.objects.length || release?.elsewhere);
-  const subject = [!isDescribed && list(ids.map(nameOf)), what].filter(Boolean).join(": ");
+  const subject = [!isDescribed && list(ids.map(nameOf)), person(what)].filter(Boolean).join(": ");
   const heading = title || (isDescribed ? "" : "A new version of the document");
   return h(
     "li",

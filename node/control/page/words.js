@@ -48,9 +48,9 @@ export function duration(ms) {
  * @type {(text: string) => string} */
 export const sentence = (text) => `${text.replace(/^[a-z](?=[a-z]* )/, (first) => first.toUpperCase())}.`;
 
-/** An author without the id of their token.
+/** An author, or a sentence about one, without the ids of tokens.
  * @type {(author: string) => string} */
-export const person = (author) => author.replace(/ \([0-9a-f]{16}\)$/, "");
+export const person = (author) => author.replace(/ \([0-9a-f]{16}\)/g, "");
 
 /** Who stopped an object and why, as in ` by bob: INC-31`. Empty if the node does not know.
  * @type {(row: Pick<Row, "pins" | "last_change">) => string} */

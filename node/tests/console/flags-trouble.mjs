@@ -248,7 +248,7 @@ async function rollout({ page, cluster, meridian, step, open, control, press, se
   await sees("It waits in the queue");
   await control("button", "Queue for live").waitFor();
   await publish("Queued.");
-  await sees("waits for the running rollout");
+  await sees("begins as soon as no rollout runs");
   assert.match(await meridian("queue", "list", "web/live"), /flag\/refunds/);
 
   await press("All flags", "link");

@@ -121,7 +121,7 @@ export async function testPending(tools) {
   await author.sees(/Before\s*everybody/, author.page.getByRole("dialog"));
   await author.inspect("pending-withdraw");
   await confirm(author, "Withdraw");
-  await author.sees(/was dropped on .*ona .*removed it/);
+  await author.sees(/was dropped on .*ona removed it/);
   assert.equal(await evaluate(key, "flash"), true);
   await meridian("env", "set", "mall/live", "--approvals", "off");
 
@@ -168,7 +168,7 @@ export async function testPending(tools) {
   assert.deepEqual((await queue()).map(({ paused }) => paused), [true, true]);
   await approver.press("Remove");
   await confirm(approver, "Remove");
-  await approver.sees(/was dropped on .*: pia .*removed it/);
+  await approver.sees(/was dropped on .*: pia removed it/);
   assert.deepEqual((await queue()).flatMap(({ ids }) => ids), ["flag/sale"]);
   await approver.visit("pending.html?project=mall");
   await approver.control("link", /sale/, approver.control("region", "Waiting for a person")).press("Enter");

@@ -24,7 +24,7 @@ export const isPartial = ({ changed, warnings }) =>
 /** @type {(ramp: NonNullable<Queued["ramp"]>) => string} */
 function firstStep({ shares: [now], check }) {
   const waits = [now > 0 && `the current ${now} % has baked`, check && "the check has passed"].filter((it) => typeof it === "string");
-  return `The first step comes when ${list(waits) || "no rollout runs"}.`;
+  return waits.length > 0 ? `The first step comes when ${list(waits)}.` : "The first step comes now, or after a running rollout.";
 }
 
 /** When users get a change.

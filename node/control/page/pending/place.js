@@ -66,9 +66,9 @@ function changeView({ session, project, signal }, environment, number) {
 function outcomeOf(number, rows, dropped) {
   const end = rows.find(({ action }) => action === "drop-queued" || action === "release-queued");
   const named = (/** @type {string} */ author) => `Change ${number} by ${person(author)}`;
-  if (dropped) return `${named(dropped.by)} was dropped on ${moment(dropped.halted_ms ?? dropped.time_ms)}: ${dropped.why}.`;
+  if (dropped) return `${named(dropped.by)} was dropped on ${moment(dropped.halted_ms ?? dropped.time_ms)}: ${person(dropped.why ?? "")}.`;
   if (!end) return `Change ${number} is not in the queue, and the audit log has no outcome for this number.`;
-  if (end.action === "drop-queued") return `${named(end.author)} was dropped on ${moment(end.time_ms)}: ${end.what}.`;
+  if (end.action === "drop-queued") return `${named(end.author)} was dropped on ${moment(end.time_ms)}: ${person(end.what)}.`;
   return `${named(end.author)} was published on ${moment(end.time_ms)}.`;
 }
 

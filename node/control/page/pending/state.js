@@ -23,7 +23,7 @@ export function waitsFor({ waits_for, wait_ends_ms, why, ramp, steps }) {
     time: `waits${until}`,
     bake: `bakes${until}`,
     check: `waits for the check ${ramp?.check}`,
-    rollout: "waits for the running rollout",
+    rollout: "begins as soon as no rollout runs",
   }[waits_for];
 }
 

@@ -163,9 +163,10 @@ impl Search {
         if !self.fits(&event) || at.is_none() && self.names_one() {
             return Ok(None);
         }
-        let is_named = self.flag.is_empty() || event.ids.iter().any(|id| has(id, &self.flag));
+        let is_named = self.flag.is_empty() || event.ids.iter().any(|id| self.names(id));
         let Some((at, release)) = at.as_ref().zip(release) else {
-            let is_in_text = event.ids.is_empty() && has(&event.what, &self.flag);
+            // The history has dropped the version, but its message may name the flag.
+            let is_in_text = event.version.is_some() && has(&event.what, &self.flag);
             return Ok((is_named || is_in_text).then_some(Row { event, release: None }));
         };
         let twin = release.provenance.twin.and_then(|twin| directory.release(at, twin));
@@ -188,6 +189,12 @@ impl Search {
         Ok(Some(Row { event, release: Some(described) }))
     }
 
+    /// The type in an id counts only if the search has one, because most letters would otherwise match all flags.
+    fn names(&self, id: &str) -> bool {
+        let name = id.split_once('/').filter(|_| !self.flag.contains('/')).map_or(id, |(_, name)| name);
+        has(name, &self.flag)
+    }
+
     fn names_one(&self) -> bool {
         self.change.is_some() || self.rollout.is_some()
     }
@@ -199,7 +206,7 @@ impl Search {
             && self.rollout.is_none_or(|version| [event.rollout, event.version].contains(&Some(version)))
             && self.times_ms.contains(&event.time_ms)
             && event.people().iter().any(|name| has(name, &self.author))
-            && (has(&event.reason, &self.message) || has(&event.what, &self.message))
+            && [&event.reason, &event.what, event.title].into_iter().any(|text| has(text, &self.message))
     }
 
     /// A queued change may share its release with others, and has only its own objects.
@@ -220,7 +227,7 @@ impl Search {
         let total = if is_shared { event.object_count } else { all.map_or(0, |all| all.total) };
         let limit = if self.names_one() { MAX_DESCRIPTIONS_OF_ONE } else { MAX_DESCRIPTIONS };
         let mut objects = Vec::new();
-        for changed in own.into_iter().filter(|changed| has(&changed.id, &self.flag)).take(limit) {
+        for changed in own.into_iter().filter(|changed| self.names(&changed.id)).take(limit) {
             let description = match changes.known_description(&changed.id, Values::Shown) {
                 Some(known) => known,
                 None if may_compare() => changes.description(&changed, Values::Shown).await,

@@ -38,7 +38,12 @@ impl Ramp {
         if rules["state"] != "active" {
             return Err(refusal("is off or stopped, and a ramp never switches a flag on".to_owned()));
         } else if steps.iter().all(|step| *step <= percent) {
-            return Err(refusal(format!("is at {percent} % already, so no step would raise it")));
+            return Err(refusal(match share.condition() {
+                Some(condition) => format!(
+                    "is at {percent} % already if {condition}: to reach more users, ramp everyone whom its rules do not cover"
+                ),
+                None => format!("is at {percent} % already, so no step would raise it"),
+            }));
         }
         let ramped = Ramped { id: &id, rules: &rules, share };
         let check = check.filter(|name| !name.is_empty());

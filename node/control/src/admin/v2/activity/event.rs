@@ -12,7 +12,7 @@ pub(crate) struct Event {
     pub(super) time_ms: u64,
     action: String,
     /// Empty for an ordinary publish, whose descriptions say all.
-    title: &'static str,
+    pub(super) title: &'static str,
     /// `None` for a record about the whole project, or about a key.
     pub(super) environment: Option<String>,
     /// Who has made the record. The cluster itself is `queue`, `rollout` or `clock`.

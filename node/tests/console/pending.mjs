@@ -68,8 +68,16 @@ export async function testPending(tools) {
 
   step("a stop needs no approval, and drops the request of its flag");
   await meridian("flag", "ramp", "mall/live", "tips", "50", "--queue");
+  let answer;
+  const answered = new Promise((resolve) => (answer = resolve));
+  await author.page.route(/\/console\/use\//, (route) => answered.then(() => route.fallback()), { times: 1 });
   await author.open("mall/live");
-  await author.press("tips is active", "switch", "Space");
+  // The use of the flags arrives in the middle of the press.
+  await author.control("switch", "tips is active").focus();
+  await author.page.keyboard.down("Space");
+  answer();
+  await author.sees("No evidence", author.page.locator("#objects"));
+  await author.page.keyboard.up("Space");
   await author.publish("tips is stopped in all regions", "INC-7");
   await author.press(/^Pending/, "link");
   await author.sees(/tips/, author.control("region", "Dropped in the last week"));

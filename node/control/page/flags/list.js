@@ -120,16 +120,17 @@ export async function listView(page) {
         const state = JSON.stringify([
           row,
           hasKind,
-          uses.get(row.id),
           change && action(change),
           watch.news.regions,
           watch.news.queue,
           underWay(watch.rollout, row.id),
         ]);
-        if (drawn.get(line) === state) return;
+        if (drawn.get(line) !== state) redraw(line, "digest" in row ? cells(page, row, hasKind) : unpublishedCells(page, row));
         drawn.set(line, state);
         line.toggleAttribute("data-pending", Boolean(change));
-        redraw(line, "digest" in row ? cells(page, row, hasKind, uses.get(row.id)) : unpublishedCells(page, row));
+        // Apart from its row, because it arrives late, and a press on a switch that is replaced meanwhile would be lost.
+        const [use, cell] = [uses.get(row.id), line.querySelector(".used")];
+        if (use && cell) redraw(cell, useNote(use));
       },
     );
   }
@@ -273,8 +274,8 @@ const unpublishedCells = (page, change) => [
   h("td", { role: "cell", class: "empty", colspan: "4" }, "Not published yet"),
 ];
 
-/** @type {(page: Page, row: Row, hasKind: boolean, use?: Use) => HTMLElement[]} */
-function cells(page, row, hasKind, use) {
+/** @type {(page: Page, row: Row, hasKind: boolean) => HTMLElement[]} */
+function cells(page, row, hasKind) {
   const { id, name, role, enabled: active, elsewhere, last_change: last } = row;
   const { environment, watch } = page;
   const change = environment.draft.get(id);
@@ -330,7 +331,7 @@ function cells(page, row, hasKind, use) {
       pin && h("small", { class: "pinned", title: pin.text }, icon("pin"), `Pinned by ${person(pin.by)}`, pin.reason && `: ${pin.reason}`),
     ),
     h("td", { role: "cell", class: "last" }, last ? [since(last.time_ms), h("small", { title: last.message }, person(last.author))] : "–"),
-    h("td", { role: "cell", class: "used" }, use && useNote(use)),
+    h("td", { role: "cell", class: "used" }),
     h("td", { role: "cell" }, active === null && !differs ? "" : control),
   ];
 }

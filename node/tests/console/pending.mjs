@@ -162,7 +162,7 @@ export async function testPending(tools) {
   await approver.visit("pending.html?project=mall");
   await approver.sees("Ramp");
   await approver.sees("Scheduled");
-  await approver.inspect("pending");
+  await approver.inspect("pending-list");
   await approver.control("link", /tips/, approver.control("region", "Scheduled and queued")).press("Enter");
   await approver.sees(/After\s*everybody/);
   await approver.sees("The ramp is 8 % → 10 % → 50 % → 100 %. Each step bakes for 60 min, and must pass the check “errors”.");

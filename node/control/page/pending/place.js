@@ -92,7 +92,7 @@ function entryItem(environment, entry, isDropped) {
         {},
         h("b", {}, person(by)),
         isDropped
-          ? [" · Dropped ", since(halted_ms ?? time_ms), `: ${why}.`]
+          ? [" · Dropped ", since(halted_ms ?? time_ms), `: ${person(why ?? "")}.`]
           : [" · ", since(time_ms), ` · ${sentence(`it ${waitsFor(entry)}`)}`],
       ),
     ),

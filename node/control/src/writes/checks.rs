@@ -6,7 +6,7 @@ use meridian_flags::formats::change::{self, Content};
 use meridian_flags::stops::removed_safe_values;
 use meridian_model::bounds::MAX_OBJECTS;
 use meridian_model::queue::plan::{DAY_MS, HOUR_MS};
-use meridian_model::{Document, Release, Version};
+use meridian_model::{Digest, Document, Release, Version};
 use meridian_serve::objects;
 
 use super::proposal::{Attempt, Candidate, CandidateKind};
@@ -15,10 +15,10 @@ use super::validation::id_lists;
 use super::{Conflict, Kind, WriteError};
 use crate::usage::{Evidence, Verdict, is_flag};
 
-/// Whether one of these documents was the newest version at some time of the last day.
-pub(super) fn was_recent(attempt: &Attempt<'_>, documents: [&Document; 2]) -> bool {
+/// Whether one of these documents was the newest version at some time of the last day. It may visit the whole history.
+fn was_recent(attempt: &Attempt<'_>, digests: [Digest; 2]) -> bool {
     for release in attempt.directory.releases(&attempt.write.at, 0..Version::MAX).rev() {
-        if documents.iter().any(|document| document.digest == release.digest) {
+        if digests.contains(&release.digest) {
             return true;
         } else if release.time_ms + DAY_MS < attempt.now_ms {
             break;
@@ -30,7 +30,7 @@ pub(super) fn was_recent(attempt: &Attempt<'_>, documents: [&Document; 2]) -> bo
 /// The findings of the checks about a document. Those that refuse it are errors.
 pub(super) async fn findings(attempt: &Attempt<'_>, new: &Candidate) -> Result<Vec<Finding>, WriteError> {
     match (&new.kind, &new.old) {
-        (CandidateKind::Authored { faults, is_return }, old) => {
+        (CandidateKind::Authored { faults, file_digest }, old) => {
             let rules = rules(attempt, faults.is_some());
             let settled = attempt.directory.settled(&attempt.write.at);
             let is_first = settled.is_none_or(|settled| settled.format != new.document.format);
@@ -39,7 +39,7 @@ pub(super) async fn findings(attempt: &Attempt<'_>, new: &Candidate) -> Result<V
                 _ => Vec::new(),
             };
             let Some(old) = old else { return Ok(first) };
-            Ok([check_authored(attempt, old, new, rules, *is_return).await?, first].concat())
+            Ok([check_authored(attempt, old, new, rules, *file_digest).await?, first].concat())
         }
         // Operators roll back in incidents, so this skips the checks of objects.
         (CandidateKind::Rollback { may_change_format }, Some(old)) => {
@@ -65,7 +65,7 @@ async fn check_authored(
     old: &Release,
     new: &Candidate,
     rules: Rules,
-    is_return: bool,
+    file_digest: Option<Digest>,
 ) -> Result<Vec<Finding>, WriteError> {
     let documents = attempt.documents;
     let mut findings = check_as_a_whole(attempt, old, new).await?;
@@ -94,7 +94,10 @@ async fn check_authored(
             // A payload's growth says nothing new then.
             found.retain(|finding| findings.iter().all(|known| known.rule != finding.rule));
             findings.extend(found);
-            if !removed.is_empty() && rules.maker.is_author() && !is_return {
+            // A file may only go back to a recent version, as a revert in git does.
+            let is_return =
+                || file_digest.is_some_and(|file| was_recent(attempt, [file, new.document.digest]));
+            if !removed.is_empty() && rules.maker.is_author() && !is_return() {
                 findings.extend(Box::pin(check_use(attempt, old, removed, rules)).await?);
             }
         }

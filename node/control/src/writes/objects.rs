@@ -225,7 +225,7 @@ fn candidates(bases: Bases<'_>, draft: &Draft) -> Vec<Candidate> {
             old: old.cloned(),
             document: edited.document.clone(),
             content: if is_filled { Content::Filled } else { Content::Empty },
-            kind: CandidateKind::Authored { faults, is_return: false },
+            kind: CandidateKind::Authored { faults, file_digest: None },
         }
     };
     olds.zip(draft.documents()).map(candidate).collect()

@@ -9,7 +9,7 @@ use meridian_model::facts::Facts;
 use meridian_model::queue::QueuedChange;
 use meridian_model::rollout::{Overrides, Pace};
 use meridian_model::state::{Directory, PublishPlan};
-use meridian_model::{Document, EnvironmentRef, Mutation, Refusal, Release, Version};
+use meridian_model::{Digest, Document, EnvironmentRef, Mutation, Refusal, Release, Version};
 use meridian_serve::adoption::AdoptionTracker;
 
 use super::documents::Documents;
@@ -66,8 +66,8 @@ pub(super) enum CandidateKind {
     Authored {
         /// The warnings of its format, if it can have a new fault.
         faults: Option<Vec<Finding>>,
-        /// It is a file that only goes back to a recent version, as a revert in git does.
-        is_return: bool,
+        /// That of the file as it was sent. `None` for a change of objects.
+        file_digest: Option<Digest>,
     },
     /// Undoing the last publish is the way out of a wrong format.
     Rollback { may_change_format: bool },

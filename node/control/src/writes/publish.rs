@@ -7,7 +7,6 @@ use meridian_model::facts::Origin;
 use meridian_model::rollout::Overrides;
 use meridian_model::{Document, Mutation, Role, Shown};
 
-use super::checks::was_recent;
 use super::log::gap_before;
 use super::pins::PinCheck;
 use super::proposal::{Attempt, Candidate, CandidateKind, Proposal};
@@ -79,7 +78,7 @@ pub(super) async fn propose_publish(attempt: &Attempt<'_>, valid: &Valid) -> Res
         }
         let kind = CandidateKind::Authored {
             faults: may_have_faults.then(|| valid.warnings.clone()),
-            is_return: was_recent(attempt, [&valid.document, &document]),
+            file_digest: Some(valid.document.digest),
         };
         unchecked.push(Candidate {
             old: attempt.base(),

@@ -246,7 +246,7 @@ WORK = [
     Work("flag ramp", Team.pick, Team.ramp),
     Work("flag set, merged with a colleague's", Team.read_before_colleague, lambda it: it.run("flag set", it.file), False),
     Work("publish --keep-pins, merged with edits", Team.edit_file, Team.publish_beside_edits),
-    Work("flag copy", Team.add_rule, Team.copy),
+    Work("flag copy", Team.add_rule, Team.copy, False),
     Work("flag deny, proved harmless", Team.require_approvals, Team.deny_without_approval),
     Work("flag list", Team.change, lambda it: it.run("flag list")),
     Work("flag history", Team.change, lambda it: it.run("flag history", it.name)),

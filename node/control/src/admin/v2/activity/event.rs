@@ -8,7 +8,6 @@ use serde::Serialize;
 /// A record that has a row in Activity.
 #[derive(Serialize)]
 pub(crate) struct Event {
-    sequence: u64,
     pub(super) time_ms: u64,
     action: String,
     /// Empty for an ordinary publish, whose descriptions say all.
@@ -34,11 +33,10 @@ pub(crate) struct Event {
 impl Event {
     pub(super) fn of(record: Record) -> Option<Self> {
         let title = title(&record)?;
-        let Record { sequence, time_ms, actor, action, subject, detail, particulars, .. } = record;
+        let Record { time_ms, actor, action, subject, detail, particulars, .. } = record;
         let made = record.after_version.filter(|_| record.after_version > record.before_version);
         let ids = particulars.ids.iter().chain(&particulars.stopped).chain(&particulars.resumed);
         Some(Self {
-            sequence,
             time_ms,
             title,
             environment: subject.split_once('/').map(|(_, environment)| environment.to_owned()),

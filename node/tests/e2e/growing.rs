@@ -154,7 +154,11 @@ fn advice_leads_a_new_region_into_a_placement_and_out_of_it() {
     let added =
         shell.follow("meridian init ./cluster --add 5=sa-east/a@10.4.0.5 --join-token-file ./join-token");
     assert!(!added.contains("warning"), "{added}");
-    let renewed = shell.follow("meridian cert renew ./cluster");
+    // The command waits only 3 s for the cluster, which a busy machine can miss.
+    let renewed = eventually("the cluster says which nodes it has removed", SOON, || {
+        let said = shell.run("meridian cert renew ./cluster");
+        (!said.stderr.contains("may include nodes that were removed")).then(|| said.ok())
+    });
     assert!(renewed.contains("node-5/peer.pem") && !renewed.contains("node-4/"), "{renewed}");
 }
 

@@ -12,8 +12,9 @@ def test_browser_signs_in_at_a_certified_provider(start_node, words, tmp_path):
     console = reserve_address()
     node = start_node(listen={"console": console})
     key, certificate = tmp_path / "proxy.key", tmp_path / "proxy.crt"
-    request = "req -x509 -newkey rsa:2048 -nodes -subj /CN=proxy -addext subjectAltName=IP:127.0.0.2".split()
-    subprocess.run(["openssl", *request, "-keyout", key, "-out", certificate], check=True, capture_output=True)
+    request = ["openssl", "req", "-x509", "-newkey", "rsa:2048", "-nodes", "-keyout", key, "-out", certificate]
+    names = ["-subj", "/CN=proxy", "-addext", "subjectAltName=IP:127.0.0.2"]
+    subprocess.run([*request, *names], check=True, capture_output=True)
     settings = {"PROVIDER": PROVIDER, "NODE_EXTRA_CA_CERTS": certificate}
     command = ["node", Path(__file__).with_name("sign-in.mjs"), node.binary, *words, console, tmp_path]
     subprocess.run(command, env=node.environment | settings, check=True)

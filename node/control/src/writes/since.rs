@@ -26,12 +26,8 @@ impl Since {
         })
     }
 
-    /// A release without a complete record may have changed any object.
     pub(super) fn may_have_changed(&self, id: &str) -> bool {
-        self.0.iter().any(|release| {
-            let changed = release.provenance.changed.as_ref().filter(|changed| changed.is_complete());
-            changed.is_none_or(|changed| changed.first.iter().any(|it| *it.id == *id))
-        })
+        self.0.iter().any(|release| has_changed(release, id) != Some(false))
     }
 
     /// Continues a sentence that begins with the object. `version` is the one that these releases follow, or a later one.
@@ -46,13 +42,16 @@ pub(super) fn not_kept(version: Version) -> String {
     format!("cannot be compared with version {version}, which is not in the history")
 }
 
+/// `None` if the release does not tell, because its record is missing or incomplete.
+fn has_changed(release: &Release, id: &str) -> Option<bool> {
+    let changed = release.provenance.changed.as_ref()?;
+    let is_named = changed.first.iter().any(|changed| *changed.id == *id);
+    (is_named || changed.is_complete()).then_some(is_named)
+}
+
 /// Who changed an object last, when and why. Absent if the releases do not tell.
 fn culprit(id: &str, later: &[Arc<Release>]) -> Option<String> {
-    let has = |release: &Release| {
-        let changed = release.provenance.changed.as_ref()?;
-        let is_named = changed.first.iter().any(|changed| *changed.id == *id);
-        (is_named || changed.is_complete()).then_some(is_named)
-    };
+    let has = |release: &Release| has_changed(release, id);
     let mut suspects = later.iter().rev().filter(|release| has(release) != Some(false));
     let release = suspects.next().filter(|newest| has(newest).is_some() || suspects.next().is_none())?;
     let (message, reason) = (&release.message, &release.provenance.reason);

@@ -1,4 +1,4 @@
-//! Refuses a person's step on the queue if it would act on something else than they saw.
+//! Refuses a person's step on the queue if it would act on something other than what they saw.
 
 use meridian_model::state::Directory;
 use meridian_model::{EnvironmentRef, Shown};
